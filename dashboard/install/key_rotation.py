@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from django.db import transaction
+from django.db import DEFAULT_DB_ALIAS, transaction
 
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.segments import delete_segments
+from brokers.messages.models import ArchivedMessage, ArchiveKey, Scan
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.core.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
 from dashboard.core.config.keys.processes import find_running_process
 from dashboard.core.config.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
 from dashboard.core.config.keys.required import (
+    ADD_KEY,
     WrongKeysError,
     load_required_keys,
     record_required_keys,
     verify_data_is_readable,
 )
+from dashboard.install.message_loss import MessageLoss, count_losses, find_unreadable_segments, require_confirmed_loss
+from dashboard.install.reindexing import reset_archive_indexes
 
 _RESTART = "Restart every process with the new key first in the key list, then run this command again."
 
@@ -32,22 +39,27 @@ class RotationOutcome:
     was_current: bool
 
 
-def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
-    """Re-encrypt every value with the first key. Warren can keep running. Raises WrongKeysError."""
+def rotate_keys(*, discard_unreadable: bool, expected_messages: int = 0) -> RotationOutcome:
+    """Re-encrypt every value with the first key. Warren can keep running.
+
+    Raises WrongKeysError and UnconfirmedLossError.
+    """
     first = list_own_fingerprints()[0]
     was_current = not discard_unreadable and verify_data_is_readable() == {first}
     if other := find_running_process(lambda theirs: theirs[0] != first):
         raise WrongKeysError(
             f"Warren's {other.process} still encrypts with {describe_keys(other.fingerprints[:1])}.", _RESTART
         )
+    _confirm_unreadable_messages(expected_messages)
     recorded = load_required_keys()
     intent = {"fingerprint": first, "previous": sorted(recorded - {first}), "discard_unreadable": discard_unreadable}
     with act(get_command_line_actor(), "broker.rotate_keys", needs=None, intent=intent) as running:
         with transaction.atomic():
-            discarded = discard_unreadable_values() if discard_unreadable else []
+            discarded = discard_unreadable_values(expected_messages) if discard_unreadable else []
             running.add_details(discarded=discarded)
             # If the rotation is interrupted, the data needs both the old keys and the new one.
             record_required_keys(list_own_fingerprints(), replacing=recorded)
+        _retire_archive_keys(first)
         counts = {field: _reencrypt_field(field) for field in ENCRYPTED_FIELDS}
         if old := verify_data_is_readable() - {first}:
             raise WrongKeysError(f"A value was encrypted with {describe_keys(old)} during the rotation.", _RESTART)
@@ -56,9 +68,17 @@ def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
     return RotationOutcome(counts[BROKER_CREDENTIALS], sum(counts.values()), discarded, was_current)
 
 
-def discard_unreadable_values() -> list[str]:
-    """Discard the values that no key decrypts, and return messages for the user. Call this in a transaction."""
-    messages = []
+def discard_unreadable_values(expected_messages: int, other_losses: Sequence[MessageLoss] = ()) -> list[str]:
+    """Discard the values that no key decrypts, and return messages for the user. Call this in a transaction.
+
+    Raises UnconfirmedLossError unless `expected_messages` counts the unreadable messages and `other_losses`.
+    """
+    messages = [f"Discarded {loss}." for loss in _confirm_unreadable_messages(expected_messages, other_losses)]
+    unreadable = find_unreadable_segments(DEFAULT_DB_ALIAS)
+    # No row stays, or a restore would take these messages for handled, even if the key turned up.
+    erase_messages(ArchivedMessage.objects.filter(segment__in=unreadable), None)
+    delete_segments(unreadable)
+    _reset_indexes_with_other_keys(list_own_fingerprints())
     for field in ENCRYPTED_FIELDS:
         for pk, owner in list(field.get_rows().values_list("pk", field.owner)):
             row = field.get_rows().filter(pk=pk)
@@ -70,6 +90,25 @@ def discard_unreadable_values() -> list[str]:
                         row.update(**{field.column: field.build_discarded_value(stored)})
                     messages.append(f"Discarded {field.label.format(owner)}. {field.after_discard}".strip())
     return list(dict.fromkeys(messages))
+
+
+def _confirm_unreadable_messages(expected: int, other_losses: Sequence[MessageLoss] = ()) -> list[MessageLoss]:
+    losses = count_losses(find_unreadable_segments(DEFAULT_DB_ALIAS))
+    require_confirmed_loss([*losses, *other_losses], expected, ADD_KEY)
+    return losses
+
+
+def _retire_archive_keys(first: str) -> None:
+    """Give new messages new data keys. Anyone with an old key and an old backup knows the current ones."""
+    for pk, sealed_key in list(ArchiveKey.objects.values_list("pk", "sealed_key")):
+        if identify_key(bytes(sealed_key)) != first:
+            ArchiveKey.objects.filter(pk=pk).update(retired=True)
+    _reset_indexes_with_other_keys([first])
+
+
+def _reset_indexes_with_other_keys(fingerprints: list[str]) -> None:
+    scans = Scan.objects.filter(is_archive=True).values_list("broker_id", "vhost", "queue", "sealed_key")
+    reset_archive_indexes(scan[:3] for scan in scans if identify_key(bytes(scan[3])) not in fingerprints)
 
 
 def _reencrypt_field(field: EncryptedField) -> int:

@@ -32,6 +32,7 @@ from dashboard.core.config.keys.required import WrongKeysError, verify_keys_for_
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
 from dashboard.install.install_lock import hold_installation_lock
+from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.install.supervisor.start_checks import CannotStartError
 
 # Packages that provide static files. Their versions stand in for the files' content in the fingerprint.
@@ -64,6 +65,7 @@ def prepare_installation(
         migrated = _migrate_if_keys_fit()
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
+        create_rollback_guard()
         collect_static_files_if_changed()
         configured = config.register_brokers_from_config(
             settings.WARREN_BROKER_CONFIG, partial(_audit_broker_registration, config.SETTING)

@@ -40,6 +40,7 @@ _LABELS: Final = {
     "auto_scan_rule.delete": "Delete automatic scan rule",
     "collecting.start": "Start collecting",
     "collecting.stop": "Stop collecting",
+    "backup.decrypt_archive": "Decrypt archive",
     "backup.move": "Move database",
     "backup.restore": "Restore backup",
     "broker.drop_future_history": "Delete future-dated history",

@@ -7,37 +7,48 @@ Archived messages are no longer in RabbitMQ, so Warren's database has the only c
 
 from __future__ import annotations
 
-from collections import Counter
+import hashlib
+import sys
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import NamedTuple
 
-from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.models import QuerySet, TextField, Value
+from django.db.models import Q, QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.collect.models import PollState
+from brokers.messages.archive import segments
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.conversion import get_unconverted_rows
+from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
 from brokers.messages.archive_storage import get_messages_with_content, get_stored_messages
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Compaction, Place, Scan
 from brokers.registry.models import Broker, ObjectRevision
+from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
+from dashboard.install.backup.undo_merge import UndoMerge
+from dashboard.install.message_loss import find_unreadable_segments
+from dashboard.install.reindexing import reset_archive_indexes
 
-_SET_ASIDE = "warren_kept_messages"
 _BATCH = 500
+# Marks a row for the next restore, because the job that a user erased may be gone by then.
+_ERASED = "Erased."
 
 
-class _MessageIdentity(NamedTuple):
-    """The fields that identify the same archived message in two databases.
+class _Row(NamedTuple):
+    """`identity` is the same for a message in two databases. After a restore, its ID can belong to another message."""
 
-    The row ID isn't used, because after a restore the same ID can belong to a different message.
-    """
-
-    broker_id: int | None
-    vhost: str
-    queue: str
-    digest: bytes
-    archived_ms: int
+    pk: int
+    identity: bytes
+    broker_id: int
+    segment_id: int | None
+    place: str
+    note: ArchiveNote
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +60,9 @@ class KeptMessages:
     """
 
     count: int
+    undo_copies: int
+    # Not kept, because the new data shows that they have since left the archive.
+    handled: int
     brokers: list[str]
 
 
@@ -60,38 +74,56 @@ def count_archived_messages(connection: BaseDatabaseWrapper) -> int:
 
 
 class ArchiveMerge:
-    """Keeps the archived messages of the `target` database while its rows are replaced from `source`.
+    """Keeps the database's stored messages while its rows are replaced from `source`.
 
-    Use this class inside the transaction that replaces the rows. Call `copy_messages_to_temp_table` before deleting the
-    old rows, and the other methods after copying the new rows.
+    Create it in the transaction that replaces the rows, before deleting them. After copying the new rows, call its
+    methods in the order in which they are defined.
     """
 
-    def __init__(self, source: str, target: str) -> None:
-        self._target = target
-        self._brokers = {broker.pk: broker for broker in Broker.objects.using(target)}
+    def __init__(self, source: str) -> None:
+        self._brokers = Broker.objects.in_bulk()
         self._incoming_ids = _map_current_to_restored_broker_ids(
             list(self._brokers.values()), list(Broker.objects.using(source))
         )
-        known = {identity for _, identity, _, _ in _iter_message_rows(ArchivedMessage.objects.using(source))}
+        self._settings = load_settings()
+        self._had_messages = ArchiveSegment.objects.exists() or get_messages_with_content().exists()
+        self._had_plain_text = self._settings.compaction != Compaction.DONE or get_unconverted_rows().exists()
+        self._undo = UndoMerge(source)
+        # IDs in the current database.
         self._kept: list[int] = []
         self._kept_brokers: set[int] = set()
-        self._still_waiting: Counter[tuple[_MessageIdentity, ArchiveNote]] = Counter()
-        for pk, identity, place, note in _iter_message_rows(get_messages_with_content().using(target)):
-            incoming = identity._replace(broker_id=self._incoming_ids.get(identity.broker_id or 0))
-            if incoming not in known:
-                self._kept.append(pk)
-                self._kept_brokers.add(identity.broker_id or 0)
-            elif place == Place.HERE:
-                self._still_waiting[incoming, note] += 1
+        self._kept_segments = set(self._undo.kept_segments)
+        self._being_sent: list[int] = []
+        # IDs in `source`.
+        self._unsent: set[int] = set()
+        self._superseded: list[int] = []
+        self._erased: list[int] = []
+        self._handled = 0
+        self._match_messages(source)
 
-    def copy_messages_to_temp_table(self) -> None:
-        """Copy the archived messages that exist only in the target database to a temporary table."""
-        table = ArchivedMessage._meta.db_table
-        with connections[self._target].cursor() as cursor:
-            cursor.execute(f"CREATE TEMPORARY TABLE {_SET_ASIDE} AS SELECT * FROM {table} WHERE 1 = 0")  # noqa: S608
-            for ids in _split_into_batches(self._kept):
-                places = ", ".join(["%s"] * len(ids))
-                cursor.execute(f"INSERT INTO {_SET_ASIDE} SELECT * FROM {table} WHERE id IN ({places})", ids)  # noqa: S608
+        keys = set()
+        for pk, key_id, broker_id in ArchiveSegment.objects.values_list("pk", "key", "key__broker_id"):
+            if pk in self._kept_segments:
+                keys.add(key_id)
+                self._kept_brokers.add(broker_id)
+        self._keys = SetAsideRows(ArchiveKey, "id", keys)
+        self._segments = SetAsideRows(ArchiveSegment, "id", self._kept_segments)
+        self._messages = SetAsideRows(ArchivedMessage, "id", self._kept)
+
+    def remove_outdated_messages(self) -> None:
+        """Remove the incoming messages that a user has erased, or of which a better copy is kept."""
+        for rows in _iter_batches(self._superseded):
+            rows.delete()
+        outdated = ArchiveSegment.objects.filter(job_id__in=self._undo.outdated_jobs)
+        queues = set(outdated.values_list("key__broker_id", "key__vhost", "key__queue"))
+        segments.delete_segments(outdated)
+        for rows in _iter_batches(self._erased):
+            queues.update(rows.values_list("broker_id", "vhost", "queue"))
+            erase_messages(rows, Place.DISCARDED, note=_ERASED)
+        # The scans of these queues may contain the erased messages too.
+        for broker_id, vhost, queue in queues:
+            Scan.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue).delete()
+        reset_archive_indexes(queues)
 
     def mark_messages_as_possibly_sent(self) -> int:
         """Add a "Possibly already sent" warning to archived messages that came from the backup.
@@ -99,60 +131,112 @@ class ArchiveMerge:
         Messages that were still in the archive, unchanged, just before the restore are skipped, because they can't have
         been sent. Return the number of flagged messages.
         """
-        unconfirmed: dict[int, Doubt] = {}
-        for pk, identity, _, note in _iter_message_rows(get_stored_messages().using(self._target)):
-            if self._still_waiting[identity, note]:
-                self._still_waiting[identity, note] -= 1
-            else:
-                unconfirmed[pk] = note.doubt
+        stored = get_stored_messages().values_list("pk", "doubt", "note").iterator()
+        unconfirmed = {pk: read_doubt(doubt, note) for pk, doubt, note in stored if pk not in self._unsent}
         marked = Trim(Concat("note", Value(f" {Doubt.RESTORED.label}"), output_field=TextField()))
-        for ids in _split_into_batches([pk for pk, doubt in unconfirmed.items() if doubt is not Doubt.RESTORED]):
-            rows = ArchivedMessage.objects.using(self._target).filter(pk__in=ids)
+        for rows in _iter_batches([pk for pk, doubt in unconfirmed.items() if doubt is not Doubt.RESTORED]):
             rows.update(note=marked, doubt=Doubt.RESTORED)
         return len(unconfirmed)
 
-    def restore_messages_from_temp_table(self) -> KeptMessages:
-        """Move the stashed messages from the temporary table back into the archive, in their original order."""
+    def insert_kept_messages(self) -> KeptMessages:
+        """Insert the messages that only the replaced database had, in their original order."""
         added = {
-            pk: self._recreate_broker_as_paused(self._brokers[pk])
+            pk: _recreate_broker_as_paused(self._brokers[pk])
             for pk in sorted(self._kept_brokers - set(self._incoming_ids))
         }
         broker_ids = {**self._incoming_ids, **{pk: broker.pk for pk, broker in added.items()}}
-        connection = connections[self._target]
-        columns = ", ".join(
-            connection.ops.quote_name(str(field.column))
-            for field in ArchivedMessage._meta.concrete_fields
-            if field.name not in {"id", "broker", "job"}
+        broker_sql = build_mapping_sql("broker_id", broker_ids)
+        job_sql = build_mapping_sql("job_id", self._undo.insert_missing_jobs(broker_ids))
+        key_offset = self._keys.insert(broker_id=broker_sql)
+        segment_offset = self._segments.insert(key_id=f"key_id + {key_offset}", job_id=job_sql)
+        offset = self._messages.insert(broker_id=broker_sql, segment_id=f"segment_id + {segment_offset}", job_id="NULL")
+        # The outcome of a message that was being sent will never be known.
+        for rows in _iter_batches([pk + offset for pk in self._being_sent]):
+            rows.update(place=Place.HERE, note=Doubt.RESTORED.label, doubt=Doubt.RESTORED)
+        for pk in self._kept_segments - self._undo.kept_segments:
+            _erase_slots_without_rows(pk + segment_offset)
+        if self._kept:
+            # A restored index may know a kept message's ID as another message.
+            kept = ArchivedMessage.objects.filter(pk__gte=self._kept[0] + offset)
+            reset_archive_indexes(kept.values_list("broker_id", "vhost", "queue").distinct())
+        if self._had_plain_text:
+            # The text is still in the unused parts of the database's files.
+            update_settings(compaction=Compaction.DUE)
+        if self._had_messages:
+            _keep_longer_retention(self._settings.retention_days)
+        return KeptMessages(
+            len(self._kept), self._undo.kept_count, self._handled, [broker.name for broker in added.values()]
         )
-        with connection.cursor() as cursor:
-            # The outcome of a message that was being sent will never be known.
-            cursor.execute(
-                f"UPDATE {_SET_ASIDE} SET place = %s, note = %s, doubt = %s WHERE place = %s",  # noqa: S608
-                [Place.HERE.value, Doubt.RESTORED.label, Doubt.RESTORED.value, Place.LEAVING.value],
-            )
-            for pk in sorted(self._kept_brokers):
-                cursor.execute(
-                    f"INSERT INTO {ArchivedMessage._meta.db_table} (broker_id, {columns}) "  # noqa: S608
-                    f"SELECT %s, {columns} FROM {_SET_ASIDE} WHERE broker_id = %s ORDER BY id",
-                    [broker_ids[pk], pk],
-                )
-            cursor.execute(f"DROP TABLE {_SET_ASIDE}")
-        return KeptMessages(len(self._kept), [broker.name for broker in added.values()])
 
-    def _recreate_broker_as_paused(self, old: Broker) -> Broker:
-        brokers = Broker.objects.using(self._target)
-        name, number = old.name, 1
-        while brokers.filter(name=name).exists():
-            number += 1
-            name = f"{old.name[:70]} ({number})"
-        values = {field.attname: getattr(old, field.attname) for field in Broker._meta.concrete_fields}
-        # Not `create`: its signal would write the poll state into the default database.
-        (broker,) = brokers.bulk_create([Broker(**values | {"id": None, "name": name, "paused": True})])
-        # Django overwrites `created_at` on insert, but the next restore uses it to recognize the broker.
-        brokers.filter(pk=broker.pk).update(created_at=old.created_at)
-        ObjectRevision.objects.using(self._target).create(broker=broker)
-        PollState.objects.using(self._target).create(broker=broker)
-        return broker
+    def _match_messages(self, source: str) -> None:
+        """Pair each current message with one incoming row. Identical messages can have the same identity."""
+        if not ArchivedMessage.objects.exists():
+            return
+        unreadable = set(find_unreadable_segments(source).values_list("pk", flat=True))
+        incoming: defaultdict[bytes, list[_Row]] = defaultdict(list)
+        for row in _iter_rows(ArchivedMessage.objects.using(source)):
+            incoming[row.identity].append(row)
+        for twins in incoming.values():
+            twins.sort(key=lambda twin: (twin.place in WITH_CONTENT, -twin.pk))
+
+        for row in _iter_rows(get_messages_with_content(), self._incoming_ids):
+            match = incoming[row.identity].pop() if incoming.get(row.identity) else None
+            if match is None:
+                self._keep(row)
+            elif match.segment_id in unreadable:
+                self._superseded.append(match.pk)
+                self._keep(row)
+            elif match.place not in WITH_CONTENT:
+                self._handled += 1
+            elif row.place == Place.HERE and row.note == match.note:
+                self._unsent.add(match.pk)
+        self._match_erased_messages(incoming, unreadable)
+
+    def _match_erased_messages(self, incoming: Mapping[bytes, list[_Row]], unreadable: set[int]) -> None:
+        erased = ArchivedMessage.objects.filter(Q(job__in=self._undo.erased_jobs) | Q(note=_ERASED))
+        for row in _iter_rows(erased.exclude(place__in=WITH_CONTENT), self._incoming_ids):
+            match = incoming[row.identity].pop() if incoming.get(row.identity) else None
+            if match and match.place in WITH_CONTENT:
+                (self._superseded if match.segment_id in unreadable else self._erased).append(match.pk)
+
+    def _keep(self, row: _Row) -> None:
+        self._kept.append(row.pk)
+        self._kept_brokers.add(row.broker_id)
+        if row.segment_id is not None:
+            self._kept_segments.add(row.segment_id)
+        if row.place == Place.LEAVING:
+            self._being_sent.append(row.pk)
+
+
+def _erase_slots_without_rows(segment_id: int) -> None:
+    """A kept segment can also hold messages that came from the backup, in another segment."""
+    used = set(ArchivedMessage.objects.filter(segment=segment_id).values_list("slot", flat=True))
+    if ArchiveSegment.objects.filter(pk=segment_id, count__gt=len(used)).update(count=len(used)):
+        # The later key check reports a missing key. A damaged segment must not block the restore that repairs it.
+        with suppress(ArchiveUnreadableError):
+            segments.erase_slots(segment_id, segments.read_segment(segment_id).keys() - used)
+
+
+def _keep_longer_retention(previous_days: int | None) -> None:
+    """A shorter retention from the backup would delete messages at the next start."""
+    restored_days = load_settings().retention_days
+    if restored_days is not None and (previous_days is None or previous_days > restored_days):
+        update_settings(retention_days=previous_days)
+
+
+def _recreate_broker_as_paused(old: Broker) -> Broker:
+    name = old.name
+    number = 1
+    while Broker.objects.filter(name=name).exists():
+        number += 1
+        name = f"{old.name[:70]} ({number})"
+    values = {field.attname: getattr(old, field.attname) for field in Broker._meta.concrete_fields}
+    (broker,) = Broker.objects.bulk_create([Broker(**values | {"id": None, "name": name, "paused": True})])
+    # Django overwrites `created_at` on insert, but the next restore uses it to recognize the broker.
+    Broker.objects.filter(pk=broker.pk).update(created_at=old.created_at)
+    ObjectRevision.objects.create(broker=broker)
+    PollState.objects.create(broker=broker)
+    return broker
 
 
 def _map_current_to_restored_broker_ids(current: Sequence[Broker], incoming: Sequence[Broker]) -> Mapping[int, int]:
@@ -169,14 +253,21 @@ def _map_current_to_restored_broker_ids(current: Sequence[Broker], incoming: Seq
     return {pk: match for pk, match in matches.items() if match is not None}
 
 
-def _iter_message_rows(messages: QuerySet[ArchivedMessage]) -> Iterator[tuple[int, _MessageIdentity, str, ArchiveNote]]:
+def _iter_rows(messages: QuerySet[ArchivedMessage], broker_ids: Mapping[int, int] | None = None) -> Iterator[_Row]:
+    """Yield compact rows. With `broker_ids`, the identities are those in the other database."""
     rows = messages.order_by("pk").values_list(
-        "pk", "broker_id", "vhost", "queue", "digest", "archived_ms", "place", "note", "doubt"
+        "pk", "broker_id", "vhost", "queue", "digest", "archived_ms", "segment", "place", "note", "doubt"
     )
-    for pk, broker_id, vhost, queue, digest, archived_ms, place, note, doubt in rows.iterator():
-        identity = _MessageIdentity(broker_id, vhost, queue, bytes(digest), archived_ms)
-        yield pk, identity, place, ArchiveNote(note, read_doubt(doubt, note))
+    for pk, broker_id, vhost, queue, digest, archived_ms, segment_id, place, note, doubt in rows.iterator():
+        fields = (broker_id if broker_ids is None else broker_ids.get(broker_id), vhost, queue, archived_ms)
+        identity = hashlib.blake2b(repr(fields).encode() + digest, digest_size=16).digest()
+        yield _Row(pk, identity, broker_id, segment_id, sys.intern(place), _build_note(note, doubt))
 
 
-def _split_into_batches(ids: list[int]) -> Iterator[list[int]]:
-    return (ids[first : first + _BATCH] for first in range(0, len(ids), _BATCH))
+@lru_cache(maxsize=100)
+def _build_note(text: str, doubt: str | None) -> ArchiveNote:
+    return ArchiveNote(text, read_doubt(doubt, text))
+
+
+def _iter_batches(ids: list[int]) -> Iterator[QuerySet[ArchivedMessage]]:
+    return (ArchivedMessage.objects.filter(pk__in=ids[first : first + _BATCH]) for first in range(0, len(ids), _BATCH))

@@ -13,9 +13,15 @@ from typing import BinaryIO
 
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.recorder import MigrationRecorder
 
+from brokers.messages.archive.conversion import convert_everything, convert_next_batch
+from brokers.messages.archive.space import update_settings
+from brokers.messages.models import ArchivedMessage, Compaction
+from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.registry import KeyUsage, read_key_usage
+from dashboard.core.config.keys.required import load_required_keys
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import (
@@ -25,7 +31,9 @@ from dashboard.install.backup.databases import (
     describe_database,
     find_unknown_migrations,
     open_temporary_connection,
+    switch_default_database,
 )
+from dashboard.install.preparation import list_unapplied_migrations
 
 _ALIAS = "backup"
 
@@ -36,6 +44,7 @@ class BackupOutcome:
 
     counts: dict[str, int]
     usage: KeyUsage
+    has_plain_messages: bool
 
 
 def write_backup_file(path: Path) -> BackupOutcome:
@@ -116,8 +125,39 @@ def _copy_database_to_file(part: Path) -> BackupOutcome:
         with transaction.atomic(using=_ALIAS):
             counts = rows.copy_tables(rows.select_models_to_back_up(models), DEFAULT_DB_ALIAS, _ALIAS)
         usage = read_key_usage(_ALIAS)
+        _verify_row_counts(counts, target)
+        # A backup from before an upgrade must stay readable for the older release.
+        is_current = not list_unapplied_migrations(_ALIAS)
+    # A command that runs with another installation's key must not encrypt anything.
+    if is_current and not usage.unreadable and list_own_fingerprints()[0] in usage.keys | load_required_keys():
+        usage = _encrypt_old_messages(part) or usage
     contents.finalize_backup(part, sorted(usage.keys))
     written = contents.verify_backup(part).tables
-    if wrong := sorted(name for name, count in counts.items() if written[name].rows != count):
-        raise BackupError(f"The backup was not written: the file lacks rows of {', '.join(wrong)}. Check the disk.")
-    return BackupOutcome(counts, usage)
+    return BackupOutcome({name: written[name].rows for name in counts}, usage, _has_plain_messages(part))
+
+
+def _has_plain_messages(part: Path) -> bool:
+    with open_temporary_connection(_ALIAS, build_read_only_sqlite_settings(part)) as file:
+        has_archive = "letters_inboxletter" in file.introspection.table_names()
+        return has_archive and ArchivedMessage.objects.using(_ALIAS).exclude(plain_body=b"").exists()
+
+
+def _verify_row_counts(counts: dict[str, int], target: BaseDatabaseWrapper) -> None:
+    with target.cursor() as cursor:
+        for name, count in counts.items():
+            cursor.execute(f'SELECT count(*) FROM "{name}"')  # noqa: S608 - names of our own
+            if cursor.fetchone()[0] != count:
+                raise BackupError(f"The backup was not written: the file lacks rows of {name}. Check the disk.")
+
+
+def _encrypt_old_messages(part: Path) -> KeyUsage | None:
+    """Encrypt what the database still has in an older release's format. If there was any, return the keys in use."""
+    with switch_default_database(build_writable_sqlite_settings(part)):
+        if not convert_next_batch(is_in_use=False):
+            return None
+        convert_everything()
+        update_settings(compaction=Compaction.DONE)
+        with connections[DEFAULT_DB_ALIAS].cursor() as cursor:
+            # Unused parts of the file would still hold the text.
+            cursor.execute("VACUUM")
+        return read_key_usage()

@@ -10,12 +10,14 @@ from types import FrameType
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from brokers.messages.errors import ArchiveUnreadableError
 from brokers.units.plurals import format_count_with_noun
 from dashboard.core.config.keys.fingerprints import describe_keys, list_own_fingerprints
 from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.backup.archived_messages import KeptMessages
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.replacement import Replacement
+from dashboard.install.message_loss import UnconfirmedLossError
 from dashboard.install.supervisor.start_checks import CannotStartError
 from dashboard.integrations.cli.output import escape_multiline_text
 
@@ -30,8 +32,10 @@ def convert_to_command_error(what: str) -> Iterator[None]:
     signal.signal(signal.SIGTERM, _raise_keyboard_interrupt)
     try:
         yield
-    except (BackupError, CannotStartError, WrongKeysError) as error:
-        raise CommandError(str(error)) from error
+    except (BackupError, CannotStartError, WrongKeysError, UnconfirmedLossError) as error:
+        raise CommandError(escape_multiline_text(str(error))) from error
+    except ArchiveUnreadableError as error:
+        raise CommandError(escape_multiline_text(f"{what}. {error}")) from error
     except KeyboardInterrupt:
         raise CommandError(f"{what}: the command was interrupted.") from None
     except DatabaseError as error:
@@ -52,13 +56,16 @@ def format_row_counts(counts: Mapping[str, int]) -> str:
 def describe_replacement(done: Replacement, *, list_returned: bool = True) -> str:
     """Describe the copied rows, what was kept from the replaced database, and how access changed."""
     lines, access = [format_row_counts(done.counts)], done.access
-    if done.kept.count:
+    if done.kept.count or done.kept.undo_copies:
         lines.append(_describe_kept_messages(done.kept))
+    if count := done.kept.handled:
+        lines.append(f"Archived messages that the newer data shows as replayed, put back or deleted: {count:,}.")
     if count := done.kept_audit_entries:
         lines.append(
             f"Kept {count:,} audit {'entry' if count == 1 else 'entries'} that only the replaced database had."
         )
     for title, items in (
+        ("Not collected until an administrator confirms them again", done.stopped_queues),
         ("Still revoked", access.still_revoked),
         ("Access that only the replaced database had, now removed", access.removed),
         ("Kept as administrators, because no other one could sign in", access.kept_administrators),
@@ -77,6 +84,8 @@ def describe_replacement(done: Replacement, *, list_returned: bool = True) -> st
 def _describe_kept_messages(kept: KeptMessages) -> str:
     """Describe the archived messages that were kept when `--replace` replaced the database."""
     text = f"Kept {format_count_with_noun(kept.count, 'archived message')} that only the replaced database had."
+    if kept.undo_copies:
+        text += f" Undo copies kept: {kept.undo_copies:,}."
     if kept.brokers:
         text += f" Their brokers were also kept, paused and without history or grants: {', '.join(kept.brokers)}."
     return text

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,10 +20,12 @@ from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connection, connections, transaction
 from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
-from django.db.models import CASCADE
+from django.db.models import SET_NULL, Sum
 
 from brokers import clock
-from brokers.messages.models import ArchivedMessage
+from brokers.jobs.models import Job
+from brokers.messages.archive_storage import get_messages_with_content
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, ArchiveSettings, LedgerBatch
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
@@ -43,12 +45,15 @@ from dashboard.install.backup.databases import (
 )
 from dashboard.install.backup.models import RolledBackAccess
 from dashboard.install.preparation import list_unapplied_migrations
+from dashboard.install.rollback_guard import drop_rollback_guard
 
 _ALIAS = "salvage"
+# These only describe the stored messages, so losing them needs no flag.
+_OPTIONAL: tuple[Any, ...] = (Job, LedgerBatch, ArchiveSettings)
 # Each model comes after the models that it refers to.
 _SALVAGED: tuple[Any, ...] = (
     *(Broker, Team, *access_items.MODELS.values(), Authenticator, CodeAttempts, Identity, RolledBackAccess),
-    *(AuditEntry, *ENTRY_DETAILS, ArchivedMessage),
+    *(AuditEntry, *ENTRY_DETAILS, *_OPTIONAL, ArchiveKey, ArchiveSegment, ArchivedMessage),
 )
 
 
@@ -57,6 +62,7 @@ class Rebuild:
     """The models whose tables couldn't be read, and where the old SQLite file or PostgreSQL tables are now."""
 
     lost: list[Any]
+    lost_messages: int = 0
     old_file: Path | None = None
     old_schema: str = ""
 
@@ -88,22 +94,23 @@ def rebuild_database(*, ignore_damage: bool) -> Iterator[Rebuild]:
     """Run the block on the rebuilt database. If the block fails, the old database stays as it is."""
     if connection.vendor != "sqlite":
         with create_temp_file_in_data_folder() as part:
-            lost = _salvage_tables(part, ignore_damage=ignore_damage)
+            salvaged = _salvage_tables(part, ignore_damage=ignore_damage)
             with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)), transaction.atomic():
                 old_schema = _set_aside_unknown_tables()
+                drop_rollback_guard()
                 _drop_tables()
                 _create_tables(DEFAULT_DB_ALIAS)
                 rows.copy_tables(_SALVAGED, _ALIAS, DEFAULT_DB_ALIAS)
                 # PostgreSQL can't truncate a table that has deferred checks pending.
                 connection.check_constraints()
-                yield Rebuild(lost, old_schema=old_schema)
+                yield replace(salvaged, old_schema=old_schema)
         return
     path = Path(connection.settings_dict["NAME"]).resolve()
     old_file = path.with_name(f"{path.name}.replaced-{clock.now_ms()}")
     with create_temp_file_next_to(path) as part:
-        lost = _salvage_tables(part, ignore_damage=ignore_damage)
+        salvaged = _salvage_tables(part, ignore_damage=ignore_damage)
         with switch_default_database(build_writable_sqlite_settings(part)):
-            yield Rebuild(lost, old_file)
+            yield replace(salvaged, old_file=old_file)
         with part.open("rb") as file:
             os.fsync(file.fileno())
         if os.geteuid() == 0:
@@ -114,20 +121,23 @@ def rebuild_database(*, ignore_damage: bool) -> Iterator[Rebuild]:
         part.rename(path)
 
 
-def _salvage_tables(part: Path, *, ignore_damage: bool) -> list[Any]:
-    """Copy the readable tables to a new SQLite file, and return the models of the others."""
+def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
+    """Copy the readable tables to a new SQLite file, and return what is lost with the others."""
     lost, reason = [], ""
     with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)) as target:
         _create_tables(_ALIAS)
         target.disable_constraint_checking()
-        for model in _SALVAGED:
+        for model, stored_model in _match_stored_models().items():
             try:
                 with transaction.atomic(using=_ALIAS):
-                    rows.copy_tables([model], DEFAULT_DB_ALIAS, _ALIAS)
+                    rows.copy_tables([stored_model], DEFAULT_DB_ALIAS, _ALIAS)
             except (DatabaseError, ValueError) as error:
-                lost.append(model)
-                reason = reason or str(error).partition("\n")[0]
+                if model not in _OPTIONAL:
+                    lost.append(model)
+                    reason = reason or str(error).partition("\n")[0]
             _remove_dangling_references(model)
+        ArchiveSegment.objects.using(_ALIAS).filter(job_id=None, messages=None).delete()
+        lost_messages = max(0, _count_stored_messages(DEFAULT_DB_ALIAS) - _count_stored_messages(_ALIAS)) if lost else 0
     if Broker in lost and ArchivedMessage not in lost:
         lost.append(ArchivedMessage)  # An archived message can't be kept without its broker.
     if lost and not ignore_damage:
@@ -136,14 +146,41 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> list[Any]:
             f"({reason}). Nothing was changed. Add `--ignore-damage` to restore anyway, and lose the revocations, "
             "audit entries or archived messages in those tables."
         )
-    return lost
+    return Rebuild(lost, lost_messages)
+
+
+def _match_stored_models() -> dict[Any, Any]:
+    """Return the model to read each table with. An older database lacks some tables and columns without any damage."""
+    try:
+        stored = {model._meta.db_table: model for model in rows.get_models_from_applied_migrations(connection)}
+    except DatabaseError as error:
+        if not is_corruption(error):
+            raise
+        stored = {}
+    if not stored:
+        return {model: model for model in _SALVAGED}
+    return {model: stored[model._meta.db_table] for model in _SALVAGED if model._meta.db_table in stored}
+
+
+def _count_stored_messages(using: str) -> int:
+    """Count the messages in whichever of their two tables is readable."""
+    try:
+        messages = get_messages_with_content().using(using).count()
+    except DatabaseError:
+        messages = 0
+    try:
+        by_job = dict(ArchiveSegment.objects.using(using).values_list("job_id").annotate(Sum("count")))
+    except DatabaseError:
+        return messages
+    archived = max(messages, by_job.pop(None, 0))
+    return int(archived + sum(by_job.values()))
 
 
 def _remove_dangling_references(model: Any) -> None:
     for field in model._meta.concrete_fields:
         if field.is_relation:
             table, column = model._meta.db_table, field.column
-            action = "DELETE FROM {}" if field.remote_field.on_delete is CASCADE else "UPDATE {} SET {} = NULL"
+            action = "UPDATE {} SET {} = NULL" if field.remote_field.on_delete is SET_NULL else "DELETE FROM {}"
             with connections[_ALIAS].cursor() as cursor:
                 cursor.execute(
                     f"{action.format(table, column)} WHERE {column} IS NOT NULL "  # noqa: S608 - names of our own

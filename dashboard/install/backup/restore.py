@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from importlib.util import find_spec
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import dj_database_url
 from django.conf import settings
@@ -22,7 +22,7 @@ from brokers import clock
 from brokers.alerts.channels.services import requeue_undelivered_alerts
 from brokers.alerts.models import Notification
 from brokers.clock import HOUR_MS
-from brokers.jobs.models import Job, JobRequest, JobState
+from brokers.jobs.models import LIVE, Job, JobRequest, JobState
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
 from dashboard.core.config.keys.fingerprints import describe_keys
@@ -65,7 +65,7 @@ class RestoreOutcome:
     rebuild: Rebuild
 
 
-def restore_backup_from_stream(stream: BinaryIO, **options: bool) -> RestoreOutcome:
+def restore_backup_from_stream(stream: BinaryIO, **options: Any) -> RestoreOutcome:
     """Restore a backup from a stream, using a temporary file in the data folder. Raises BackupError."""
     with create_temp_file_in_data_folder() as part:
         with part.open("wb") as file:
@@ -80,13 +80,14 @@ def restore_backup_from_file(
     discard_unreadable: bool = False,
     undo_revocations: bool = False,
     ignore_damage: bool = False,
+    expected_messages: int = 0,
 ) -> RestoreOutcome:
     """Restore a backup file into Warren's database. The options are the flags of the `restore` command.
 
     If the backup can't be restored, BackupError is raised and no data is changed.
     """
     manifest = contents.verify_backup(path)
-    with _prevent_warren_from_starting(), _open_and_migrate_backup(path):
+    with prevent_warren_from_starting(), _open_and_migrate_backup(path):
         if not discard_unreadable:
             _require_keys_of_backup(manifest)
         with _prepare_for_restore(replace=replace, ignore_damage=ignore_damage) as rebuild, transaction.atomic():
@@ -96,7 +97,11 @@ def restore_backup_from_file(
                 keep_revocations=not undo_revocations,
                 discard_unreadable=discard_unreadable,
                 lost=rebuild.lost,
+                lost_messages=rebuild.lost_messages,
+                expected_messages=expected_messages,
             )
+            # Warren starts these again when they are needed, and no user would resume them.
+            Job.objects.filter(state__in=LIVE, params__has_key="automatic").delete()
             under_way = Job.objects.filter(state__in=[JobState.QUEUED, JobState.RUNNING])
             paused = under_way.update(
                 state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, detail=_PAUSED
@@ -108,6 +113,8 @@ def restore_backup_from_file(
                 replace=replace,
                 undo_revocations=undo_revocations,
                 unreadable_tables=rebuild.lost_tables,
+                expected_messages=expected_messages,
+                stopped_collecting=replacement.stopped_queues,
             )
     return RestoreOutcome(replacement, paused, rebuild)
 
@@ -118,7 +125,7 @@ def _require_keys_of_backup(manifest: contents.BackupManifest) -> None:
         needed = describe_keys(set(manifest.keys) - usage.keys) or "a key that is not in the key list"
         raise BackupError(
             f"The backup needs {needed}. {usage.describe_unreadable()} Nothing was changed. {ADD_KEY} If the key is "
-            "lost, add `--discard-unreadable` to restore without these secrets."
+            "lost, add `--discard-unreadable` to restore without this data."
         )
 
 
@@ -173,7 +180,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
         target_settings = dj_database_url.parse(url)
     except ValueError as error:
         raise BackupError(f"Invalid database URL: {error}. Percent-encode any special characters.") from error
-    with _prevent_warren_from_starting(), open_temporary_connection(_ALIAS, target_settings) as target:
+    with prevent_warren_from_starting(), open_temporary_connection(_ALIAS, target_settings) as target:
         if list_unapplied_migrations():
             raise BackupError("The current database has an older schema. Run `migrate` first, or start Warren once.")
         if find_unknown_migrations(connections[DEFAULT_DB_ALIAS]):
@@ -200,7 +207,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
 
 
 @contextmanager
-def _prevent_warren_from_starting() -> Iterator[None]:
+def prevent_warren_from_starting() -> Iterator[None]:
     """Hold a lock that prevents Warren from starting while the `with` block runs.
 
     Raises BackupError or CannotStartError if Warren is already running.

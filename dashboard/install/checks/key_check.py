@@ -14,7 +14,7 @@ from dashboard.core.config.keys.required import WrongKeysError, verify_and_recor
 
 
 def check_key_matches_database() -> Finding:
-    """Compare key fingerprints with the database and the running processes. This normally takes two queries."""
+    """Compare key fingerprints with the database and the running processes."""
     try:
         verify_and_record_keys()
     except WrongKeysError as error:

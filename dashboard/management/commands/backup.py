@@ -38,6 +38,8 @@ class Command(WarrenCommand):
             else:
                 done = write_backup_file(Path(options["file"]))
         self.write_note_to_stderr(f"Backed up:\n{format_row_counts(done.counts)}")
+        if done.has_plain_messages:
+            self.write_note_to_stderr("Warning: some messages from before the upgrade are not encrypted in this file.")
         if done.usage.unreadable:
             note = f"Warning: restoring needs a key that is not in the key list. {done.usage.describe_unreadable()}"
         elif done.usage.keys:

@@ -10,6 +10,7 @@ from django.core.management.base import CommandParser
 
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.install.backup.restore import restore_backup_from_file, restore_backup_from_stream
+from dashboard.install.message_loss import add_confirmation_option
 from dashboard.management.base import WarrenCommand
 
 _FLAGS = {
@@ -30,9 +31,10 @@ class Command(WarrenCommand):
         parser.add_argument("file", help="a backup file, or - for standard input")
         for name, text in _FLAGS.items():
             parser.add_argument(f"--{name.replace('_', '-')}", action="store_true", help=text)
+        add_confirmation_option(parser)
 
     def handle(self, *_args: Any, **options: Any) -> None:
-        flags = {name: options[name] for name in _FLAGS}
+        flags = {name: options[name] for name in (*_FLAGS, "expected_messages")}
         with convert_to_command_error("Nothing was restored or changed"):
             if options["file"] == "-":
                 done = restore_backup_from_stream(sys.stdin.buffer, **flags)

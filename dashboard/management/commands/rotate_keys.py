@@ -11,7 +11,9 @@ from dashboard.core.config.keys.registry import read_key_usage
 from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.key_rotation import rotate_keys
+from dashboard.install.message_loss import UnconfirmedLossError, add_confirmation_option
 from dashboard.install.preparation import apply_migrations
+from dashboard.integrations.cli.output import escape_multiline_text
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
 
@@ -25,6 +27,7 @@ class Command(WarrenCommand):
             action="store_true",
             help="if a key is lost, permanently delete the secrets that no key decrypts",
         )
+        add_confirmation_option(parser)
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -33,9 +36,11 @@ class Command(WarrenCommand):
             with hold_installation_lock(self.stdout.write):
                 apply_migrations()
         try:
-            done = rotate_keys(discard_unreadable=options["discard_unreadable"])
-        except WrongKeysError as error:
-            raise CommandError(str(error)) from error
+            done = rotate_keys(
+                discard_unreadable=options["discard_unreadable"], expected_messages=options["expected_messages"]
+            )
+        except (WrongKeysError, UnconfirmedLossError) as error:
+            raise CommandError(escape_multiline_text(str(error))) from error
         first, *old = list_own_fingerprints()
         if old and done.was_current:
             self.stdout.write(
@@ -44,7 +49,7 @@ class Command(WarrenCommand):
             )
             return
         for message in done.discarded:
-            self.stdout.write(message)
+            self.stdout.write(escape_multiline_text(message))
         self.stdout.write(
             f"The credentials of {done.brokers} broker{'s' * (done.brokers != 1)} are now encrypted with the first "
             f"key. So are all other secrets ({done.values - done.brokers:,}). The key's fingerprint is {first}."

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from django.db.models import Count, Q, QuerySet
+from django.db.models import Count, Q, QuerySet, Sum
 
 from brokers.large_tables import match_unindexed
 from brokers.messages import archive_storage, archiving, safety_copies
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import Actor, act
@@ -96,14 +96,20 @@ def describe_moved_copies(count: int) -> str:
 
 
 def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
-    """Count the archived messages of a broker by queue, including its safety copies."""
+    """Count the archived messages of a broker by queue, including its safety copies and undo copies."""
     queues = (
         archive_storage.get_messages_with_content()
         .filter(match_unindexed("broker", broker.pk))
         .values_list("vhost", "queue")
     )
     counts = queues.annotate(total=Count("pk"), copies=Count("pk", filter=Q(place=Place.COPY)))
-    return tuple(_build_preview_item_for_archive(broker, *row) for row in counts.order_by("vhost", "queue"))
+    losses = {row[:2]: _build_preview_item_for_archive(broker, *row) for row in counts}
+    undo = ArchiveSegment.objects.filter(key__broker=broker).exclude(job_id=None)
+    for vhost, queue, count in undo.values_list("key__vhost", "key__queue").annotate(Sum("count")):
+        loss = losses.get((vhost, queue), Loss(broker.name, vhost, queue, 0, kind="archive"))
+        detail = f"{loss.detail} Undo copies: {count:,}.".strip()
+        losses[vhost, queue] = replace(loss, messages=(loss.messages or 0) + count, detail=detail)
+    return tuple(losses[key] for key in sorted(losses))
 
 
 def _build_preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview:

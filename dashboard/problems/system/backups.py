@@ -6,9 +6,10 @@ import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from django.db.models import Max
+from django.db.models import Max, Sum
 
-from brokers.clock import MINUTE_MS
+from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.messages.models import ArchiveSegment
 from brokers.periodic.backup_results import WARREN_DATA
 from brokers.periodic.models import BackupResult
 from brokers.registry.models import Broker
@@ -21,6 +22,7 @@ from dashboard.problems.system.fault import Fault, format_names
 _RETRIED_MS = 20 * MINUTE_MS
 # After a mistyped path, a user has this long to run the command again.
 _RERUN_MS = 5 * MINUTE_MS
+RECENT_DAYS = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +33,8 @@ class BackupHealth:
     succeeded_ms: int | None
     is_failing: bool
     result: BackupResult
+    # The number of archived messages, if there is no recent backup.
+    messages_at_risk: int = 0
 
     @property
     def name(self) -> str:
@@ -46,13 +50,20 @@ def list_backup_health(now_ms: int) -> list[BackupHealth]:
     results = BackupResult.objects.in_bulk()
     own = results.get(WARREN_DATA, BackupResult())
     is_failing = own.failing_since_ms is not None and now_ms - own.failing_since_ms >= _RERUN_MS
-    backups = [BackupHealth("", own.succeeded_ms, is_failing, own)]
+    backups = [BackupHealth("", own.succeeded_ms, is_failing, own, _count_messages_at_risk(own, now_ms))]
     saved_ms = dict(DefinitionsCopy.objects.order_by().values_list("broker_id").annotate(Max("checked_ms")))
     for broker_id, name in Broker.objects.filter(paused=False).values_list("pk", "name"):
         result = results.get(broker_id, BackupResult())
         is_failing = result.attempted_ms - (result.failing_since_ms or result.attempted_ms) >= _RETRIED_MS
         backups.append(BackupHealth(name, saved_ms.get(broker_id), is_failing, result))
     return backups
+
+
+def _count_messages_at_risk(result: BackupResult, now_ms: int) -> int:
+    """These messages are not a fault, because Warren can't see a backup that another tool creates."""
+    if result.succeeded_ms and now_ms - result.succeeded_ms < RECENT_DAYS * DAY_MS:
+        return 0
+    return int(ArchiveSegment.objects.filter(job_id=None).aggregate(total=Sum("count", default=0))["total"])
 
 
 def iter_backup_faults(now_ms: int) -> Iterator[Fault]:

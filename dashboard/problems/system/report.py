@@ -11,7 +11,8 @@ from brokers.periodic.models import FAILURE_EXPIRES_MS
 from brokers.text import formats
 from brokers.text.wording import format_quantity
 from dashboard import schedule
-from dashboard.problems.system.backups import BackupHealth
+from dashboard.core.config.data_folder import COMMAND
+from dashboard.problems.system.backups import RECENT_DAYS, BackupHealth
 from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
@@ -79,6 +80,12 @@ def describe_backup(backup: BackupHealth) -> StatusLine:
         return StatusLine(backup.name, "warning", "Last attempt failed", backup.error, backup.succeeded_ms)
     if backup.error:
         return StatusLine(backup.name, "notice", "Skipped", backup.error, backup.succeeded_ms)
+    if backup.messages_at_risk:
+        advice = (
+            f"Warren holds the only copy of {format_quantity(backup.messages_at_risk, 'archived message')}. Schedule "
+            f"“{COMMAND} backup”, unless another tool backs up the database. Keep a copy of the encryption keys too."
+        )
+        return StatusLine(backup.name, "notice", f"No backup in {RECENT_DAYS} days", advice, backup.succeeded_ms)
     if backup.succeeded_ms:
         return StatusLine(backup.name, "ok", "OK", succeeded_ms=backup.succeeded_ms)
     return StatusLine(backup.name, "idle", "None recorded")

@@ -42,6 +42,8 @@ def fill_empty_tables(connection: Any, tables: list[Any], count: int) -> None:
                 }
                 if model._meta.label == "sso.GroupMapping":  # has a role or a team, never both
                     values |= {"role": "" if values["team"] else "viewer"}
+                if model._meta.label == "letters.ArchivedMessage":  # or a backup would encrypt it
+                    values |= {"properties_size": 0}
                 values |= _make_encrypted_values(model._meta.label)
                 row = model(**values)
                 row.save_base(raw=True, force_insert=True, using=connection.alias)
@@ -62,7 +64,8 @@ def dump_tables(connection: Any) -> dict[str, list[tuple[Any, ...]]]:
 
 
 def _make_encrypted_values(label: str) -> dict[str, Any]:
-    token = get_fernet().encrypt(b"{}")
+    # Valid both as JSON and as a data key.
+    token = get_fernet().encrypt(b"{}".ljust(32))
     fields = [field for field in ENCRYPTED_FIELDS if field.model == label]
     return {field.column: field.replace_ciphertext({"seed": ""}, token) for field in fields}
 

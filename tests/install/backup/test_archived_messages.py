@@ -17,6 +17,7 @@ from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.restore import move_to_postgresql, restore_backup_from_file
 from tests.install.backup.conftest import use_database
+from tests.support.archive import read_body
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.slow
@@ -29,10 +30,10 @@ def archive(broker: Broker, *bodies: str) -> None:
             vhost="shop",
             queue="dead",
             archived_ms=1,
-            exchange=b"",
-            routing_key=b"work",
-            properties=b"\0\0",
-            body=body.encode(),
+            plain_exchange=b"",
+            plain_routing_key=b"work",
+            plain_properties=b"\0\0",
+            plain_body=body.encode(),
             size=len(body),
             digest=body.encode(),
         )
@@ -43,7 +44,7 @@ def archive(broker: Broker, *bodies: str) -> None:
 def list_archived() -> list[tuple[Any, ...]]:
     """Return each waiting message's broker, body, and whether it is marked."""
     return [
-        (row.broker.name, bytes(row.body).decode(), row.doubt == Doubt.RESTORED)
+        (row.broker.name, read_body(row).decode(), row.doubt == Doubt.RESTORED)
         for row in get_stored_messages().order_by("pk")
     ]
 
@@ -54,7 +55,7 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
         broker = Broker.objects.create(name="prod", management_url="http://a")
         archive(broker, "sent", "untouched", "twin", "twin")
         write_backup_file(backup)
-        ArchivedMessage.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, body=b"")
+        ArchivedMessage.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, plain_body=b"")
         archive(broker, "newer", "being sent")
         ArchivedMessage.objects.filter(pk=6).update(place=Place.LEAVING)
         Broker.objects.update(name="renamed")
@@ -91,7 +92,7 @@ def test_safety_copies_survive_a_restore(empty: str, tmp_path: Path) -> None:
         archive(Broker.objects.create(name="other"), "newer")
         ArchivedMessage.objects.update(place=Place.COPY)
         restore_backup_from_file(tmp_path / "backup", replace=True)
-        restored = [(bytes(row.body), row.place) for row in ArchivedMessage.objects.order_by("pk")]
+        restored = [(read_body(row), row.place) for row in ArchivedMessage.objects.order_by("pk")]
         assert restored == [(b"older", Place.COPY), (b"newer", Place.COPY)]
 
 
@@ -114,7 +115,7 @@ def test_moving_the_database_keeps_archived_messages(empty: str, postgres: Postg
     with use_database(empty):
         archive(Broker.objects.create(name="prod"), "both", "sent here")
         move_to_postgresql(url, replace=False)
-        ArchivedMessage.objects.filter(pk=2).update(place=Place.REPLAYED, body=b"")
+        ArchivedMessage.objects.filter(pk=2).update(place=Place.REPLAYED, plain_body=b"")
         archive(Broker.objects.get(), "only here")
     with use_database(url):
         archive(Broker.objects.get(), "only there")

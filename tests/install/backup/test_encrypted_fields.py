@@ -8,15 +8,18 @@ from pathlib import Path
 import pytest
 from django.apps import apps
 
+from brokers.registry.models import Broker
 from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS
 from tests.install.backup.commands import dump_database, store_secrets
+from tests.releases.sample.encrypted import write_stored_messages
 
 ROOT = Path(__file__).resolve().parents[3]
 REGISTERED = {f"{field.model}.{field.column}" for field in ENCRYPTED_FIELDS}
 # Where the result of each call that encrypts or signs is stored. None: it lasts no longer than a page or session.
 DESTINATIONS = {
     "brokers/alerts/channels/services.py": ["alerts.Channel.sealed"],
-    "brokers/messages/scans/store.py": ["letters.Scan.sealed_key"] * 2,
+    "brokers/messages/cipher.py": ["letters.Scan.sealed_key", "letters.ArchiveKey.sealed_key"],
+    "brokers/messages/replay/attachment.py": ["letters.ReplayEdit.sealed"] * 2,
     "brokers/jobs/uploads.py": ["jobs.UploadPart.sealed"],
     "brokers/registry/credentials.py": ["registry.Broker.sealed"],
     "brokers/topology/definition_backups.py": ["topology.DefinitionsCopy.sealed"],
@@ -42,14 +45,19 @@ def test_every_call_that_uses_the_keys_has_a_registered_destination() -> None:
     assert {place for places in DESTINATIONS.values() for place in places if place} == REGISTERED
 
 
-def test_every_sealed_column_is_registered_or_uses_the_key_of_its_scan() -> None:
+def test_every_sealed_column_is_registered_or_uses_a_registered_data_key() -> None:
     columns = {str(field) for model in apps.get_models() for field in model._meta.fields if "sealed" in field.name}
-    assert columns - REGISTERED == {"letters.ScanChunk.sealed", "letters.ScanGroup.sealed"}
+    assert columns - REGISTERED == {
+        "letters.ArchiveSegment.sealed",
+        "letters.ScanChunk.sealed",
+        "letters.ScanGroup.sealed",
+    }
 
 
 @pytest.mark.usefixtures("database")
 def test_the_registry_finds_every_stored_fernet_token() -> None:
     store_secrets()
+    write_stored_messages(Broker.objects.get())
     found = [list(field.iter_ciphertexts("default")) for field in ENCRYPTED_FIELDS]
     assert all(found), "add the new field to write_encrypted_values"
     stored = re.findall(r"gAAAAA[\w=-]{90,}", repr(dump_database()))

@@ -26,7 +26,7 @@ from dashboard.install.checks.key_check import check_encryption_keys, check_key_
 from dashboard.install.preparation import list_unapplied_migrations
 from tests.install.backup.commands import dump_database, make_key, run, store_secrets
 from tests.install.backup.conftest import on_both_engines
-from tests.releases.sample.encrypted import read_encrypted_values
+from tests.releases.sample.encrypted import read_encrypted_values, write_stored_messages
 from tests.support.postgres import Postgres
 
 OLD, NEW = make_key(), make_key()
@@ -128,14 +128,19 @@ def test_interrupted_rotation_needs_both_keys(start: Any, monkeypatch: pytest.Mo
 
 def test_lost_key_is_discarded_only_on_request(start: Any) -> None:
     user = store_secrets()
+    write_stored_messages(Broker.objects.get())
     start(OLD)
     assert start(NEW)
-    assert all(field.label.format("") in check_encryption_keys().detail for field in ENCRYPTED_FIELDS)
+    assert "the stored messages of shop" in check_encryption_keys().detail
+    unreadable = " ".join(read_key_usage().unreadable)
+    assert all(field.label.format("") in unreadable for field in ENCRYPTED_FIELDS)
     before = dump_database()
     with pytest.raises(CommandError, match="--discard-unreadable"):
         run("rotate_keys")
     assert dump_database() == before
-    assert run("rotate_keys", "--discard-unreadable").count("Discarded") == len(ENCRYPTED_FIELDS)
+    output = run("rotate_keys", "--discard-unreadable", "--expected-messages", 2)
+    # The archive has one line for its message and one for its undo copy.
+    assert output.count("Discarded") == len(ENCRYPTED_FIELDS) + 1
     assert not start(NEW)
     assert f"Discarded the credentials of {user.username}" in AuditEntry.objects.latest("id").detail
     assert Authenticator.objects.filter(user=user, type="totp").exists(), "the password alone must not sign in"

@@ -38,7 +38,13 @@ def without_new_entries(found: Rows, before: Rows) -> Rows:
 
 def without_jobs(found: Rows) -> Rows:
     """Drop the tables that a restore modifies."""
-    changed = {"jobs_job", "alerts_notification", "alerts_alert", ArchivedMessage._meta.db_table}
+    changed = {
+        "jobs_job",
+        "alerts_notification",
+        "alerts_alert",
+        "auto_scans_collectedqueue",
+        ArchivedMessage._meta.db_table,
+    }
     return {table: there for table, there in found.items() if table not in changed}
 
 

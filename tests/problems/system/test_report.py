@@ -7,17 +7,20 @@ from typing import Any
 import pytest
 
 from brokers.alerts.models import Channel
-from brokers.clock import now_ms
-from brokers.periodic.backup_results import WARREN_DATA, record_backup_failure
+from brokers.clock import DAY_MS, now_ms
+from brokers.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
 from dashboard import schedule
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.cluster.queries.status_page import build_status_page
 from dashboard.core.cells import Cell
 from dashboard.install.checks.system_check import check_system_status
-from dashboard.problems.system.report import describe_task
+from dashboard.problems.system.backups import list_backup_health
+from dashboard.problems.system.report import describe_backup, describe_task
 from dashboard.problems.system.status import read_system_status
 from tests.alerts.receivers import status
 from tests.problems.system.support import Installation, list_titles
+from tests.releases.sample.encrypted import write_stored_messages
+from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.gate
 
@@ -65,3 +68,15 @@ def test_task_that_never_ran_says_why() -> None:
     texts = {task.name: describe_task(task).text for task in read_system_status(now_ms()).tasks}
     assert texts[schedule.DELIVER.label] == "Runs when needed"
     assert texts[schedule.SELF_CHECK.label] == "Scheduled"
+
+
+@pytest.mark.django_db
+def test_archived_messages_without_a_recent_backup_get_a_notice() -> None:
+    def describe(days: int) -> Any:
+        return describe_backup(list_backup_health(now_ms() + days * DAY_MS)[0])
+
+    assert describe(0).state == "idle"
+    write_stored_messages(make_broker("shop"))
+    assert "the only copy of 1 archived message" in describe(0).error
+    record_backup_success(WARREN_DATA)
+    assert [describe(days).state for days in (6, 8)] == ["ok", "notice"]

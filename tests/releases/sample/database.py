@@ -32,6 +32,7 @@ def write_sample() -> dict[str, Any]:
             who="ann", via="page", action="broker.add", broker=broker, intent={"näme": [1, 2.5, None]}
         )
         encrypted.write_encrypted_values(broker, user, entry)
+        encrypted.write_stored_messages(broker)
     history.write_long_history()
     saved = credentials.write_credentials()
     fill_empty_tables(connection, select_models_to_back_up(apps.get_models()), len(_BROKERS))

@@ -13,8 +13,14 @@ from brokers import clock
 from brokers.alerts.channels.services import create_channel, decrypt_settings
 from brokers.alerts.models import Channel
 from brokers.jobs import uploads
-from brokers.messages.models import Scan, ScanChunk
+from brokers.jobs.models import Job, JobState
+from brokers.messages.archive.segments import read_segment, write_segments
+from brokers.messages.archive_storage import insert_messages
+from brokers.messages.models import ArchiveSegment, ReplayEdit, Scan, ScanChunk
+from brokers.messages.replay.attachment import Attachment, save_attachment
+from brokers.messages.replay.spec import Edit
 from brokers.messages.scans import store
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.credentials import decrypt_secrets, get_fernet
@@ -53,6 +59,15 @@ def write_encrypted_values(broker: Broker, user: User, entry: AuditEntry) -> Non
     store.write_chunk(scan, ScanChunk.Kind.MESSAGES, [store.StoredMessage(1, "digest", message, len(message.body))])
 
 
+def write_stored_messages(broker: Broker) -> None:
+    """Store an archived message, an undo copy and an edited message."""
+    message = Delivery(1, False, b"shop", b"orders", b"\0\0", b"\x00\xffbody")
+    insert_messages(broker, "/", "orders.dlq", [message], "ann")
+    job = Job.objects.create(kind="replay", broker=broker, state=JobState.DONE, created_ms=clock.now_ms())
+    write_segments(broker.pk, "/", "orders.dlq", [message], job_id=job.pk, expires_ms=2**50)
+    save_attachment(job, Attachment(edit=Edit(b"\0\0", b"edited")))
+
+
 def read_encrypted_values() -> dict[str, dict[int, Any]]:
     """Return the decrypted values, by store and primary key."""
     readers = {
@@ -64,6 +79,8 @@ def read_encrypted_values() -> dict[str, dict[int, Any]]:
         "second_factors": (Authenticator, _read_second_factor),
         "refresh_tokens": (Identity, lambda row: get_fernet().decrypt(bytes(row.sealed_refresh_token)).decode()),
         "scans": (Scan, _read_scan),
+        "stored_messages": (ArchiveSegment, lambda row: read_segment(row.pk)),
+        "edits": (ReplayEdit, lambda row: get_fernet().decrypt(bytes(row.sealed))),
     }
     return {name: {row.pk: read(row) for row in model.objects.all()} for name, (model, read) in readers.items()}
 

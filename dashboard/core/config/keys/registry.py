@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -92,7 +92,12 @@ SECOND_FACTORS = _SecondFactorField(
 REFRESH_TOKENS = EncryptedField(
     "sso.Identity", "sealed_refresh_token", "the refresh token of {}", "user__username", "The user must sign in again."
 )
+# Archived messages, safety copies and undo copies are encrypted with the keys in this column.
+ARCHIVE_KEYS = EncryptedField(
+    "letters.ArchiveKey", "sealed_key", "the stored messages of {}", "broker__name", discard_deletes_row=True
+)
 ENCRYPTED_FIELDS = (
+    ARCHIVE_KEYS,
     BROKER_CREDENTIALS,
     EncryptedField("alerts.Channel", "sealed", "the settings of channel {}", "name", "Enter them again."),
     SECOND_FACTORS,
@@ -123,11 +128,11 @@ class KeyUsage:
         return f"No key decrypts {', '.join(self.unreadable[:_MAX_NAMED])}{f' and {more:,} more' * (more > 0)}."
 
 
-def read_key_usage(using: str = DEFAULT_DB_ALIAS) -> KeyUsage:
+def read_key_usage(using: str = DEFAULT_DB_ALIAS, fields: Iterable[EncryptedField] = ENCRYPTED_FIELDS) -> KeyUsage:
     """Try to decrypt every encrypted value. This also works on the schema of an earlier release."""
     tables = connections[using].introspection.table_names()
     usage = KeyUsage()
-    for encrypted in ENCRYPTED_FIELDS:
+    for encrypted in fields:
         if apps.get_model(encrypted.model)._meta.db_table in tables:  # noqa: SLF001 - Django's documented API
             for description, ciphertext in encrypted.iter_ciphertexts(using):
                 if key := identify_key(ciphertext):

@@ -11,7 +11,7 @@ from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
 from dashboard.core.config.keys.models import RequiredKey
 from dashboard.core.config.keys.processes import find_running_process
-from dashboard.core.config.keys.registry import BROKER_CREDENTIALS, read_key_usage
+from dashboard.core.config.keys.registry import ARCHIVE_KEYS, BROKER_CREDENTIALS, read_key_usage
 
 logger = logging.getLogger(__name__)
 
@@ -32,13 +32,16 @@ class WrongKeysError(Exception):
 def verify_and_record_keys() -> None:
     """Raise WrongKeysError unless this process can use its keys, and record the key that it encrypts with.
 
-    Values are decrypted only if no fingerprint is recorded yet, or if a recorded key is missing.
+    Values are decrypted only if no fingerprint is recorded yet, or if a recorded key is missing. The archive's keys are
+    always decrypted, because `rotate_keys` of Warren 1.1 skips them and still removes the old key's fingerprint.
     """
     own, recorded = list_own_fingerprints(), load_required_keys()
     if not recorded:
         required = verify_keys_for_upgrade()
+    elif recorded <= set(own):
+        required = recorded | verify_archive_is_readable()
     else:
-        required = recorded if recorded <= set(own) else verify_data_is_readable()
+        required = verify_data_is_readable()
     if other := find_running_process(lambda theirs: own[0] not in theirs or theirs[0] not in own):
         if other.fingerprints[0] not in own:
             raise WrongKeysError(
@@ -63,7 +66,16 @@ def verify_keys_for_upgrade() -> set[str]:
         credentials = BROKER_CREDENTIALS.iter_ciphertexts(DEFAULT_DB_ALIAS)
         if not usage.keys or not all(identify_key(ciphertext) for _, ciphertext in credentials):
             raise WrongKeysError(usage.describe_unreadable(), ADD_KEY_OR_DISCARD)
+        verify_archive_is_readable()
         logger.warning("%s %s", usage.describe_unreadable(), ADD_KEY_OR_DISCARD)
+    return usage.keys
+
+
+def verify_archive_is_readable() -> set[str]:
+    """Return the fingerprints of the keys that the stored messages need. Raises WrongKeysError."""
+    usage = read_key_usage(fields=[ARCHIVE_KEYS])
+    if usage.unreadable:
+        raise WrongKeysError(usage.describe_unreadable(), ADD_KEY_OR_DISCARD)
     return usage.keys
 
 

@@ -1,0 +1,26 @@
+"""Keeps a restore from starting to collect. A restored copy of Warren would take messages that the original needs."""
+
+from __future__ import annotations
+
+from brokers.auto_scans.collected import get_collected_queues
+from brokers.auto_scans.models import CollectedQueue
+
+
+class CollectingMerge:
+    """Create this before the rows are replaced."""
+
+    def __init__(self) -> None:
+        self._before = _load_collected_queues()
+
+    def stop_unconfirmed_queues(self) -> list[str]:
+        """Keep collecting only the queues that both databases collect, and return descriptions of the others."""
+        restored = _load_collected_queues()
+        CollectedQueue.objects.exclude(pk__in=[restored[key].pk for key in restored if key in self._before]).delete()
+        rows = self._before | restored
+        stopped = [rows[key] for key in self._before.keys() ^ restored.keys()]
+        return sorted(f"{row.queue} ({row.broker.name}, vhost {row.vhost})" for row in stopped)
+
+
+def _load_collected_queues() -> dict[tuple[str, bool, str, str], CollectedQueue]:
+    rows = get_collected_queues().select_related("broker")
+    return {(row.broker.management_url, row.broker.paused, row.vhost, row.queue): row for row in rows}

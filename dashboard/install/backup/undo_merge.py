@@ -1,0 +1,129 @@
+"""Decides whose undo copies of each job survive a restore or move, and keeps the jobs that own them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from django.db import DEFAULT_DB_ALIAS, connection
+from django.db.models import Max, Sum
+
+from brokers import clock
+from brokers.jobs.models import Job, JobRequest, JobState
+from brokers.messages.models import ArchiveSegment, LedgerBatch
+from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.spec import REPLAY
+from dashboard.accounts.models import AuditEntry
+from dashboard.install.backup.rows import advance_sequences
+from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
+from dashboard.install.message_loss import find_unreadable_segments
+
+_CANCELED = "Canceled by a restore. The job was kept for its undo copies."
+
+
+class UndoMerge:
+    """Create this before the rows are replaced from `source`.
+
+    - `kept_segments`: the current database's segments that stay.
+    - `outdated_jobs`: the incoming jobs whose copies were since erased, used or added to.
+    - `erased_jobs`: the current database's jobs whose copies a user erased.
+    """
+
+    def __init__(self, source: str) -> None:
+        current = _load_job_ids(DEFAULT_DB_ALIAS)
+        incoming = _load_job_ids(source)
+        self._incoming_ids = {pk: incoming[identity] for identity, pk in current.items() if identity in incoming}
+        erased = _load_erased_job_times(DEFAULT_DB_ALIAS) | _load_erased_job_times(source)
+        self.erased_jobs = {pk for (created_ms, _), pk in current.items() if created_ms in erased}
+        newer = self._find_jobs_with_newer_copies(source)
+        self.outdated_jobs = {self._incoming_ids[pk] for pk in newer & self._incoming_ids.keys()}
+        self.outdated_jobs |= {pk for (created_ms, _), pk in incoming.items() if created_ms in erased}
+
+        kept = ArchiveSegment.objects.filter(job_id__in=newer - self.erased_jobs)
+        self.kept_segments = set(kept.values_list("pk", flat=True))
+        self.kept_count: int = kept.aggregate(total=Sum("count", default=0))["total"]
+        owners = kept.values_list("job_id", "key__broker_id", "key__vhost", "key__queue").distinct()
+        self._missing_jobs = [_load_job(*owner) for owner in owners if owner[0] not in self._incoming_ids]
+        self._ledgers = SetAsideRows(LedgerBatch, "job_id", [job.pk for job in self._missing_jobs])
+
+    def insert_missing_jobs(self, broker_ids: Mapping[int, int]) -> Mapping[int, int]:
+        """Insert the jobs that only the replaced database had, and return the new ID of every job."""
+        job_ids = self._incoming_ids | _choose_free_ids(job.pk for job in self._missing_jobs)
+        for job in self._missing_jobs:
+            _renumber_job(job, job_ids, broker_ids)
+            if job.is_live:
+                job.state = JobState.CANCELLED
+                job.asked = JobRequest.NOTHING
+                job.ended_ms = clock.now_ms()
+                job.detail = _CANCELED
+        Job.objects.bulk_create(self._missing_jobs)
+        advance_sequences([Job], connection)
+        self._ledgers.insert(job_id=build_mapping_sql("job_id", job_ids))
+        return job_ids
+
+    def _find_jobs_with_newer_copies(self, source: str) -> set[int]:
+        current = _count_copies(DEFAULT_DB_ALIAS)
+        incoming = _count_copies(source)
+        newer = {pk for pk, counts in current.items() if counts > incoming.get(self._incoming_ids.get(pk, 0), (0, 0))}
+        # Copies that were put back or replayed since the backup must not be offered a second time.
+        uses = Job.objects.filter(kind=REPLAY, params__has_key="undo_of").values_list("pk", "params__undo_of")
+        used = {owner for pk, owner in uses if pk not in self._incoming_ids}
+        unreadable = {pk for pk, (readable, total) in current.items() if readable < total}
+        return newer | (used - unreadable)
+
+
+def _load_job_ids(using: str) -> dict[tuple[int, str], int]:
+    """Return the IDs by creation time and title, which are the same in every database."""
+    jobs = Job.objects.using(using).values_list("created_ms", "title", "pk")
+    return {(created_ms, title): pk for created_ms, title, pk in jobs}
+
+
+def _load_erased_job_times(using: str) -> set[int]:
+    entries = AuditEntry.objects.using(using).filter(outcome="done", intent__has_key="job_created_ms")
+    return set(entries.values_list("intent__job_created_ms", flat=True))
+
+
+def _count_copies(using: str) -> dict[int, tuple[int, int]]:
+    """Return the number of readable copies and of all copies, by job."""
+    unreadable = Counter(dict(find_unreadable_segments(using).values_list("job_id").annotate(Sum("count"))))
+    totals = ArchiveSegment.objects.using(using).values_list("job_id").annotate(Sum("count"))
+    return {pk: (total - unreadable[pk], total) for pk, total in totals if pk is not None}
+
+
+def _load_job(pk: int | None, broker_id: int, vhost: str, queue: str) -> Job:
+    """Return the job that owns some copies, or a substitute if its row was lost with a damaged table."""
+    job = Job.objects.filter(pk=pk or 0).first() or Job(
+        pk=pk,
+        kind=REPLAY,
+        title=f"Recovered undo copies from {queue}",
+        params={"target": {"kind": "nowhere"}, "keeps_undo": True},
+        state=JobState.DONE,
+        created_ms=clock.now_ms(),
+        ended_ms=clock.now_ms(),
+    )
+    job.broker_id = broker_id
+    job.params |= {"vhost": vhost, "queue": queue}
+    return job
+
+
+def _choose_free_ids(wanted: Iterable[int]) -> dict[int, int]:
+    """Keep the IDs that are free, so that links to the jobs still work."""
+    ids = {pk: pk for pk in wanted}
+    highest = max([Job.objects.aggregate(last=Max("pk", default=0))["last"], *ids])
+    return ids | {pk: highest + number for number, pk in enumerate(sorted(Job.objects.in_bulk(list(ids))), 1)}
+
+
+def _renumber_job(job: Job, job_ids: Mapping[int, int], broker_ids: Mapping[int, int]) -> None:
+    """Replace the job's references. One without a counterpart becomes -1, because its ID may now be another row's."""
+    params = job.params
+    job.pk = job_ids[job.pk]
+    job.broker_id = broker_ids[job.broker_id or 0]
+    job.source = build_queue_lock_key(job.broker_id, params["vhost"], params["queue"])
+    job.follow_up_ms = None
+    for values, name, ids in (
+        (params, "undo_of", job_ids),
+        (params.get("settles", {}), "job_id", job_ids),
+        (params.get("target", {}), "broker_id", broker_ids),
+    ):
+        if name in values:
+            values[name] = ids.get(values[name], -1)

@@ -1,0 +1,190 @@
+"""Backups, restores and moves of the encrypted archive."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from django.core.management import CommandError
+
+from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.jobs.models import Job
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.segments import delete_segments
+from brokers.messages.archive.space import load_settings, update_settings
+from brokers.messages.archive.upkeep import merge_small_segments
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.models import AuditEntry
+from dashboard.cluster.actions.brokers import preview_removal, remove_broker
+from dashboard.common.confirmations.contract import Consent
+from dashboard.install.rollback_guard import create_rollback_guard
+from tests.install.backup.commands import execute, make_key, run
+from tests.install.backup.conftest import on_both_engines, use_database
+from tests.install.backup.stored import read_stored, store, store_each_kind, store_undo
+from tests.install.backup.test_archived_messages import archive as store_unencrypted
+from tests.install.backup.test_rebuild import UPGRADE, overwrite_table
+from tests.support.builders import make_broker
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def shop(database: None) -> Broker:
+    return make_broker("shop", password="secret")
+
+
+@pytest.fixture
+def backup(tmp_path: Path) -> Path:
+    return tmp_path / "backup"
+
+
+@on_both_engines
+def test_restore_merges_two_archives_whose_ids_all_collide(shop, backup, empty_file, tmp_path) -> None:
+    (tmp_path / "other").write_bytes(empty_file.read_bytes())
+    with use_database(str(tmp_path / "other")):
+        store_each_kind(make_broker("other"), "theirs")
+        make_broker("unrelated")
+        theirs = read_stored()
+        run("backup", backup)
+    store_each_kind(shop, "ours")
+    job = store_undo(shop, "elsewhere", "moved", target={"broker_id": make_broker("target").pk})
+    LedgerBatch.objects.create(job=Job.objects.get(title="ours job"), number=0, written_ms=1)
+    expected = sorted(theirs + read_stored())
+    for _ in range(2):
+        assert "Undo copies kept: 2." in run("restore", backup, "--replace")
+        assert read_stored() == expected
+    assert LedgerBatch.objects.get().job.title == "ours job"
+    assert not Broker.objects.filter(pk=Job.objects.get(pk=job.pk).params["target"]["broker_id"]).exists()
+    store_each_kind(Broker.objects.get(name="shop"), "later")
+    assert len(read_stored()) == len(expected) + 3
+
+
+@on_both_engines
+@pytest.mark.parametrize("upgrade", [(), UPGRADE], ids=["in place", "rebuilt"])
+def test_restore_splits_a_merged_segment_and_keeps_the_longer_retention(shop, backup, upgrade) -> None:
+    create_rollback_guard()
+    update_settings(retention_days=1)
+    store_each_kind(shop, "old")
+    run("backup", backup)
+    update_settings(retention_days=30)
+    store_each_kind(shop, "new")
+    merge_small_segments()
+    assert ArchiveSegment.objects.get(job_id=None).count == 4
+    before = read_stored()
+    ArchivedMessage.objects.filter(place=Place.HERE).update(place=Place.LEAVING)
+    execute(*upgrade)
+    run("restore", backup, "--replace")
+    assert read_stored() == before
+    assert load_settings().retention_days == 30
+
+
+@on_both_engines
+def test_erased_and_used_copies_do_not_return(shop, backup) -> None:
+    ids = store(shop, "erased later", "stays")
+    erased = store_undo(shop, "erased", "secret")
+    used = store_undo(shop, "used", "put back")
+    run("backup", backup)
+    deletion = store_undo(shop, "deletion", "erased later")
+    erase_messages(ArchivedMessage.objects.filter(pk=ids[0]), Place.DISCARDED, job=deletion)
+    store_undo(shop, "put back", undo_of=used.pk)
+    for job in (erased, deletion):
+        AuditEntry.objects.create(action="erase", outcome="done", intent={"job_created_ms": job.created_ms})
+    delete_segments(ArchiveSegment.objects.exclude(job_id=None))
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "here", "stays")]
+    run("restore", backup, "--replace")
+    assert {"secret", "erased later"}.isdisjoint(body for _, _, body in read_stored())
+
+
+def test_restore_never_starts_collecting(shop, backup, empty_file, tmp_path) -> None:
+    rule = AutoScanRule.objects.create(broker=shop, mode="collect")
+    for queue in ("still", "stopped"):
+        CollectedQueue.objects.create(broker=shop, rule=rule, vhost="/", queue=queue)
+    Job.objects.create(kind="collect", broker=shop, params={"automatic": 1}, created_ms=1)
+    run("backup", backup)
+    CollectedQueue.objects.filter(queue="stopped").update(queue="newer")
+    assert "again:\n  newer (shop, vhost /)\n  stopped (shop, vhost /)" in run("restore", backup, "--replace")
+    assert CollectedQueue.objects.get().queue == "still"
+    (tmp_path / "drill").write_bytes(empty_file.read_bytes())
+    with use_database(str(tmp_path / "drill")):
+        assert "still (shop, vhost /)" in run("restore", backup)
+        assert not CollectedQueue.objects.exists()
+        assert not Job.objects.exists()
+
+
+def test_move_keeps_the_messages_and_keeps_collecting(shop, postgres) -> None:
+    store_each_kind(shop, "moved")
+    rule = AutoScanRule.objects.create(broker=shop, mode="collect")
+    CollectedQueue.objects.create(broker=shop, rule=rule, vhost="/", queue="dead")
+    before = read_stored()
+    url = postgres.create_database()
+    run("move-to", url)
+    with use_database(url):
+        assert read_stored() == before
+        assert CollectedQueue.objects.exists()
+
+
+@on_both_engines
+def test_backup_has_no_message_text_even_before_the_conversion(shop, backup) -> None:
+    store_each_kind(shop, "planted")
+    store_unencrypted(shop, "planted", "planted " * 2000)
+    ArchivedMessage.objects.update(digest=b"digest")
+    Job.objects.update(title="Replay")
+    before = read_stored()
+    run("backup", backup)
+    assert b"planted" not in backup.read_bytes()
+    assert ArchivedMessage.objects.filter(segment=None).count() == 2, "1.1 may still need these rows"
+    run("restore", backup, "--replace")
+    assert read_stored() == before
+
+
+def test_backup_encrypts_nothing_with_a_stray_key(shop, backup, settings) -> None:
+    store_unencrypted(shop, "old")
+    keys = settings.WARREN_SECRET_KEYS
+    settings.WARREN_SECRET_KEYS = [make_key()]
+    assert "Warning: some messages from before the upgrade are not encrypted" in run("backup", backup)
+    settings.WARREN_SECRET_KEYS = keys
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "here", "old")]
+
+
+@pytest.mark.parametrize("table", ["letters_archivesegment", "letters_archivekey"])
+def test_ignoring_damage_needs_the_count(shop, backup, table: str) -> None:
+    store(shop, "backed up")
+    run("backup", backup)
+    store_each_kind(shop, "lost")
+    overwrite_table(table)
+    with pytest.raises(CommandError, match="--expected-messages 4"):
+        run("restore", backup, "--replace", "--ignore-damage")
+    run("restore", backup, "--replace", "--ignore-damage", "--expected-messages", 4)
+    assert read_stored() == [("shop", "here", "backed up")]
+
+
+def test_undo_copies_outlive_a_damaged_job_table(shop, backup) -> None:
+    run("backup", backup)
+    store_undo(shop, "lost job", "kept")
+    overwrite_table("jobs_job")
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "Recovered undo copies from dead", "kept")]
+
+
+def test_damaged_database_with_an_older_schema_keeps_its_messages(shop, backup) -> None:
+    run("backup", backup)
+    store_unencrypted(shop, "old")
+    run("migrate", "letters", "0026")
+    overwrite_table("series_snapshot")
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "here", "old")]
+
+
+@on_both_engines
+def test_removing_a_broker_counts_and_deletes_every_kind(shop) -> None:
+    store_each_kind(make_broker("other"), "other")
+    others = read_stored()
+    store_each_kind(shop, "removed")
+    assert preview_removal(get_command_line_actor(), shop).known_message_count == 3
+    remove_broker(get_command_line_actor(), shop, Consent(expected_messages=3))
+    assert read_stored() == others
+    assert ArchiveKey.objects.count() == 1
