@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import closing
 from dataclasses import dataclass
 from urllib.parse import urlencode
@@ -21,7 +22,11 @@ from brokers.registry.slots import ObjectIndex
 from brokers.series.codec import decode_snapshot, encode_snapshot
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
+from dashboard.integrations.mcp.caller import ToolCallError
+from dashboard.integrations.mcp.tools import failed_messages
+from dashboard.integrations.mcp.write_tools import replay_messages
 from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
+from tests.integrations.mcp.test_acting_tools import extract_confirmation_code, set_caller
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
 from tests.support.messages import Shop, register_test_broker
@@ -166,3 +171,16 @@ def test_group_is_not_replayed_from_search_while_its_backlog_arrives(site: Site)
     assert "4 messages were not searched" in page.text
     assert "3 messages so far" in page.text
     assert "Replay group…" not in page.links
+
+
+def test_assistant_lists_and_replays_collected_groups(site: Site) -> None:
+    site.collect()
+    place = site.broker.name, site.shop.vhost, "dead"
+    set_caller(Role.VIEWER)
+    with pytest.raises(ToolCallError):
+        failed_messages(*place)
+    set_caller(Role.ADMINISTRATOR)
+    group = re.search(r"5 × .*Group (\S+)\.", failed_messages(*place))[1]
+    replay_messages(*place, group, extract_confirmation_code(replay_messages(*place, group)))
+    run_replay_job()
+    assert site.shop.count("work") == 5

@@ -157,9 +157,9 @@ def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkey
 
     def read_each(*arguments: Any, **more: Any) -> SeriesByObject:
         asked.append((list(arguments[2]), (arguments[5] - arguments[4]) // last_day.STEP_MS))
-        return lag_read.read_metrics_by_object(*arguments, **more)
+        return lag_read.read_metrics_with_collected(*arguments, **more)
 
-    monkeypatch.setattr(last_day, "read_metrics_by_object", read_each)
+    monkeypatch.setattr(last_day, "read_metrics_with_collected", read_each)
     [slot] = [one.slot for one in BrokerObject.objects.filter(name="orders.dlq")]
 
     def get_last_points(at_ms: int, *, read: bool) -> list[float]:
