@@ -25,7 +25,8 @@ from brokers.messages.scans.group_rows import (
     record_repeated_failures,
     save_scan_groups,
 )
-from brokers.messages.scans.index import ScanIndex, Segment, load_summary
+from brokers.messages.scans.index import ScanIndex, load_summary
+from brokers.messages.scans.records import Segment
 from brokers.messages.scans.regrouping import Regrouping
 from brokers.messages.scans.removals import close_removal_events
 from brokers.messages.scans.values import Fields, decode_column, iter_fields, write_entries

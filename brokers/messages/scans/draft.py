@@ -16,7 +16,8 @@ from numpy.typing import NDArray
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
-from brokers.messages.scans.index import RECORD, Mask, Removal, RemovalKind, Rows, ScanIndex, load_index
+from brokers.messages.scans.index import Mask, Rows, ScanIndex, load_index
+from brokers.messages.scans.records import RECORD, Removal, RemovalKind
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.segments import (
     SEGMENT_BYTES,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
 from functools import cached_property
 from itertools import pairwise
 from typing import Any, Final
@@ -14,34 +13,12 @@ from numpy.typing import NDArray
 
 from brokers.messages.identity import DIGEST_SIZE
 from brokers.messages.models import Scan, ScanChunk, ScanGroup
+from brokers.messages.scans.records import DIGEST, FORMAT_1_COLUMNS, RECORD, Removal, Segment
 from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, get_scan_id, read_chunk
 
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 
-DIGEST: Final = np.dtype(f"V{DIGEST_SIZE}")
-# `group`, `route` and `token` are numbers in the index's lists. `failed_s` is 0 if the time is unknown.
-_FORMAT_1_COLUMNS: Final = [
-    ("group", "<u2"),
-    ("failed_s", "<i8"),
-    ("size", "<u4"),
-    ("route", "<u4"),
-    ("token", "<u4"),
-    ("replays", "<u2"),
-]
-RECORD: Final = np.dtype(
-    [
-        *_FORMAT_1_COLUMNS,
-        ("variant", "u1"),  # a number in the group's list of variants
-        ("is_cut", "?"),  # only part of the message is searchable
-        ("content", "<u8"),  # a hash of the message ID and body, which usually survives a replay
-        ("digest", DIGEST),
-        ("position", "<u4"),  # in the queue, at the last read
-        ("added", "<u4"),  # the ID of the scan that first found the message
-        ("removal", "<u4"),  # a number in the list of removals, counted from 1. 0 if the message is still there
-        ("origin", "<i8"),  # an archived message's ID, or a queued message's delivery count. -1 if there is none
-    ]
-)
 # Marks a `Scan.removals_state` that belongs to `RecentRemovals`. Warren 1.0 stored a bit mask.
 REMOVALS_FORMAT: Final = "v2"
 
@@ -77,36 +54,11 @@ class GroupSummary(msgspec.Struct, frozen=True):
     shared_text: str = ""
 
 
-class RemovalKind(StrEnum):
-    REPLAYED = "replayed"
-    ARCHIVED = "archived"
-    DELETED = "deleted"
-    PUT_BACK = "put_back"
-    GONE = "gone"  # not removed by Warren
-
-
-class Removal(msgspec.Struct, frozen=True, array_like=True):
-    """Why some of a scan's messages are no longer in their queue or in the archive."""
-
-    kind: RemovalKind
-    at_ms: int
-    by_whom: str = ""
-    job_id: int | None = None
-
-
 class RecentRemovals(msgspec.Struct):
     """The removals since a scan's last read. `numbers` replaces the index's `removal` column."""
 
     numbers: bytes
     removals: list[Removal]
-
-
-class Segment(msgspec.Struct, frozen=True, array_like=True):
-    """Consecutive rows whose messages are stored together, in the chunks whose `first` is `number`."""
-
-    number: int
-    count: int
-    is_analyzed: bool = False
 
 
 class ScanIndex(msgspec.Struct, dict=True):
@@ -237,10 +189,10 @@ def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
 
 def _convert_format_1(scan: Scan, index: ScanIndex, digests: bytes) -> None:
     """Convert an index of Warren 1.0, whose segments are numbered by the position of their first message."""
-    old = np.frombuffer(index.packed, np.dtype(_FORMAT_1_COLUMNS))
+    old = np.frombuffer(index.packed, np.dtype(FORMAT_1_COLUMNS))
     index.packed, index.digests = bytearray(len(old) * RECORD.itemsize), None
     records = index.records
-    for name, _ in _FORMAT_1_COLUMNS:
+    for name, _ in FORMAT_1_COLUMNS:
         records[name] = old[name]
     records["digest"], records["position"] = np.frombuffer(digests, DIGEST), np.arange(1, len(old) + 1)
     records["added"], records["origin"] = get_scan_id(scan), -1

@@ -24,15 +24,8 @@ from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.scans.group_rows import COUNTED_FIELDS, update_group_counts
-from brokers.messages.scans.index import (
-    REMOVALS_FORMAT,
-    DigestMatcher,
-    RecentRemovals,
-    Removal,
-    RemovalKind,
-    ScanIndex,
-    load_index,
-)
+from brokers.messages.scans.index import REMOVALS_FORMAT, DigestMatcher, RecentRemovals, ScanIndex, load_index
+from brokers.messages.scans.records import Removal, RemovalKind
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.messages.scans.store import ScanUnavailableError, encrypt_value
 

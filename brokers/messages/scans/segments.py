@@ -14,7 +14,8 @@ from django.db.models import Max
 from brokers.batch_delete import delete_in_batches
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages.models import Scan, ScanChunk
-from brokers.messages.scans.index import ScanIndex, Segment, load_index
+from brokers.messages.scans.index import ScanIndex, load_index
+from brokers.messages.scans.records import Segment
 from brokers.messages.scans.store import StoredMessage, read_chunk, write_chunk
 
 # Opening a message decrypts its whole segment, so segments are small.

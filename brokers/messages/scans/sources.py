@@ -15,8 +15,9 @@ from brokers.messages.models import Scan
 from brokers.messages.peeking import PeekedMessage, PeekReport
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, DraftBuilder, Read
-from brokers.messages.scans.index import DigestMatcher, RemovalKind
+from brokers.messages.scans.index import DigestMatcher
 from brokers.messages.scans.queue_read import read_queue
+from brokers.messages.scans.records import RemovalKind
 from brokers.messages.scans.removals import list_archive_ids
 
 _BATCH: Final = 500

@@ -17,7 +17,8 @@ from numpy.typing import NDArray
 
 from brokers.jobs.models import Job
 from brokers.messages.models import Scan
-from brokers.messages.scans.index import Mask, Removal, RemovalKind, Rows, ScanIndex
+from brokers.messages.scans.index import Mask, Rows, ScanIndex
+from brokers.messages.scans.records import Removal, RemovalKind
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,8 @@ from django.db import transaction
 
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans.extract import MAX_VALUE_TEXT, IndexEntry
-from brokers.messages.scans.index import Mask, ScanIndex, Segment
+from brokers.messages.scans.index import Mask, ScanIndex
+from brokers.messages.scans.records import Segment
 from brokers.messages.scans.segments import ANALYSIS_KINDS
 from brokers.messages.scans.store import encrypt_value, iter_chunks, read_chunk
 

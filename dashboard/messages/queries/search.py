@@ -18,8 +18,9 @@ from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.replay_outcome import get_replay_result
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.scans.extract import summarize_group
-from brokers.messages.scans.index import RemovalKind, load_index
+from brokers.messages.scans.index import load_index
 from brokers.messages.scans.query import match_query
+from brokers.messages.scans.records import RemovalKind
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.stories import Matches, Step, Stories

@@ -11,7 +11,8 @@ from msgspec import msgpack
 
 from brokers.messages.scans.extract import extract_index_entry
 from brokers.messages.scans.fields import FieldCollector, select_distinctive_fields, summarize_fields
-from brokers.messages.scans.index import RECORD, ScanIndex
+from brokers.messages.scans.index import ScanIndex
+from brokers.messages.scans.records import RECORD
 from dashboard.messages.queries.histogram import EventMarker, build_histogram
 from dashboard.messages.queries.stack_trace import collapse_library_frames
 from tests.messages.content.samples import build_content_reader, build_sample_message
