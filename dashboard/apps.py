@@ -23,8 +23,10 @@ _JOB_MODULES = {
     "operations.check": "dashboard.operations.actions.outcome_checks",
 }
 _FAILURE_SIGNALS = {
-    "brokers.messages.scans.signals": "queue_scanned",
-    "brokers.messages.replay.watch.signals": "replay_checked",
+    "queue_scanned": "brokers.messages.scans.signals",
+    "archive_scanned": "brokers.messages.scans.signals",
+    "failures_collected": "brokers.messages.scans.signals",
+    "replay_checked": "brokers.messages.replay.watch.signals",
 }
 
 
@@ -43,7 +45,7 @@ class DashboardConfig(AppConfig):
         register_converter(IdConverter, "id")
         importlib.import_module("dashboard.celery")
         importlib.import_module("brokers.notifications.removal")
-        for module, name in _FAILURE_SIGNALS.items():
+        for name, module in _FAILURE_SIGNALS.items():
             signal = getattr(importlib.import_module(module), name)
             signal.connect(partial(_receive_failure_signal, name), weak=False, dispatch_uid="failures")
         # This module defines a model outside its app's models module.

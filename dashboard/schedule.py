@@ -118,6 +118,16 @@ TASKS = (
     HEARTBEAT,
     START_JOBS,
     HISTORY,
+    # Of two concurrent updates, only one commits. Without a lease, a killed worker delays nothing.
+    PeriodicTask(
+        name="brokers.messages.tasks.index_archives",
+        label="Archive indexing",
+        run="brokers.messages.scans.archive.index_changed_archives",
+        interval_s=0.5,
+        is_due="brokers.messages.scans.archive_index.due_check.has_changed_archives",
+        lease=False,
+        queue=QUEUE,
+    ),
     # These six lease each check, replay, listener, queue or destination separately.
     PeriodicTask(
         name="dashboard.problems.tasks.check",

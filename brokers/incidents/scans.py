@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
 from brokers import clock
+from brokers.auto_scans.collected import is_collected
 from brokers.detection.after_poll import run_isolated
 from brokers.detection.detectors.failure_groups import DETECTOR, find_failure_groups
-from brokers.detection.failures.detection import update_group_states
+from brokers.detection.failures.detection import update_collected_group_states, update_group_states
 from brokers.detection.failures.replays import apply_latest_replay_result, apply_replay_result
 from brokers.detection.runner import load_records
 from brokers.incidents.broker_problems import load_broker_problems
 from brokers.incidents.tracking import record_broker_problems
 from brokers.jobs.models import Job
 from brokers.messages.models import Scan
+from brokers.messages.scans.signals import Arrival
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
 
@@ -23,6 +26,15 @@ def on_queue_scanned(*, scan: Scan, **_: object) -> None:
     update_group_states(scan)
     apply_latest_replay_result(scan)
     sync_failure_problems(scan.broker_id, scan)
+
+
+def on_failures_collected(*, scan: Scan, failures: Mapping[int, Sequence[Arrival]], **_: object) -> None:
+    update_collected_group_states(scan, failures)
+
+
+def on_archive_scanned(*, scan: Scan, **_: object) -> None:
+    if is_collected(scan.broker_id, scan.vhost, scan.queue):
+        sync_failure_problems(scan.broker_id, scan)
 
 
 def on_replay_checked(*, job_id: int, **_: object) -> None:

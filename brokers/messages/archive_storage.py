@@ -112,7 +112,7 @@ def insert_messages(
         if ids and place is Place.HERE:
             where = {"broker_id": broker.pk, "vhost": vhost, "queue": queue}
             messages_stored.send(ArchivedMessage, ids=ids, messages=messages, **where)
-            archive_changed.send(ArchivedMessage, **where)
+            archive_changed.send(ArchivedMessage, is_append=True, **where)
     return ids
 
 

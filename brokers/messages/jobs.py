@@ -8,16 +8,18 @@ from brokers.jobs import kinds
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
-from brokers.messages.archive.signals import messages_stored
+from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.models import Scan
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.scans import SCAN
+from brokers.messages.scans.archive_index.changes import mark_archive_changed
 
 
 def register_jobs() -> None:
     """Register the job functions and their cleanup handlers."""
     kinds.register_job_kind(REPLAY, _run_replay_job)
     kinds.register_job_kind(SCAN, _run_scan_job)
+    archive_changed.connect(mark_archive_changed, dispatch_uid="indexing archives")
     job_ended.connect(_expire_unfinished_scan, dispatch_uid="expiring unfinished scans")
     job_ended.connect(_clean_up_replay, dispatch_uid="resolving messages in doubt")
     messages_stored.connect(_record_archived_failures, dispatch_uid="counting repeat failures")

@@ -14,6 +14,8 @@ from brokers.registry.models import Broker
 
 # The longest note on a failure group, in characters.
 MAX_NOTE = 2000
+# The expiry time of an archive's scan: January 1, 9999.
+NEVER_MS = 253_370_764_800_000
 
 
 class LedgerBatch(models.Model):
@@ -331,7 +333,7 @@ class Scan(models.Model):
     # When the last message was read. Null while the queue is being read.
     scanned_ms = models.BigIntegerField(null=True)
     expires_ms = models.BigIntegerField()
-    # False until the first analysis is complete.
+    # False until the first analysis is complete. Always false for an archive, because 1.0 and 1.1 can't read its scan.
     is_ready = models.BooleanField(default=False)
     count = models.PositiveIntegerField(default=0)
     # The queue's ready messages when the scan started. Null if the broker didn't report them.
@@ -349,8 +351,21 @@ class Scan(models.Model):
     removed = models.BinaryField(default=b"")
     # The state of the jobs and the archive that `removed` was computed from.
     removals_state = models.CharField(max_length=32, blank=True, default="")
+    # The rest is only for an archive. See `brokers.messages.scans.archive_index`.
+    # The number of the current `INDEX` chunk, which is the highest chunk number.
+    manifest = models.IntegerField(default=0, db_default=0)
+    # How often the archive has changed, and how many of those changes a worker has handled.
+    changes = models.BigIntegerField(default=0, db_default=0)
+    indexed_changes = models.BigIntegerField(default=0, db_default=0)
+    # The last change that may have removed or restored messages, or 0 once the scan reflects it.
+    unverified_change = models.BigIntegerField(default=0, db_default=0)
 
     class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(
+                fields=["broker", "vhost", "queue"], condition=models.Q(expires_ms=NEVER_MS), name="archive_scan"
+            ),
+        ]
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "vhost", "queue"], name="scan_queue")]
 
 
@@ -367,6 +382,8 @@ class ScanChunk(models.Model):
         WORDS = "words"
         VALUES = "values"
         DRAFT = "draft"
+        BLOCK = "block"
+        TALLY = "tally"
 
     scan = models.ForeignKey(Scan, on_delete=models.CASCADE, related_name="chunks")
     kind = models.CharField(max_length=10, choices=Kind.choices)

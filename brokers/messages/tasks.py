@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from brokers.messages.scans import job as scans
-from brokers.messages.scans.archive import update_archive_scans
+from brokers.messages.scans.archive import verify_archive_scans
 
 
 def tidy_scans() -> None:
     """Delete expired scans, and keep the scans of archived messages current."""
     scans.delete_old_scans()
-    update_archive_scans()
+    verify_archive_scans()

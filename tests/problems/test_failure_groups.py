@@ -25,7 +25,7 @@ from brokers.incidents.tracking import record_new_and_resolved_problems
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.follow_up import check_replay
-from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan, start_archive_scan
+from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan
 from brokers.notifications.compose import create_due_notifications
 from brokers.problems.models import Occurrence
 from brokers.teams.models import Team
@@ -41,7 +41,7 @@ from tests.support.detectors import detect_problems, run_detector
 from tests.support.messages import Shop, register_test_broker, replay
 from tests.support.outcomes import Application, check_result, wait_for_headline
 from tests.support.pages import Page, read_html, signed_in
-from tests.support.scans import run_scan_jobs, scan_queue
+from tests.support.scans import index_archives, run_scan_jobs, scan_queue
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -289,7 +289,7 @@ def test_group_that_was_archived_unscanned_notifies_when_it_fails_again(scene):
     scene.fail(NEW)
     replay(scene.broker, scene.vhost, target=Target("inbox"))
     run_scan_jobs()
-    start_archive_scan(scene.broker, scene.vhost, "dead")
+    index_archives()
     scene.scan()
     assert (scene.group.state, scene.notify()) == ("open", [])
     scene.scan(NEW)

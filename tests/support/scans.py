@@ -11,6 +11,8 @@ import pika
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.models import Scan
 from brokers.messages.scans import SCAN, store
+from brokers.messages.scans.archive import index_changed_archives
+from brokers.messages.scans.archive_index.due_check import has_changed_archives
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.registry.models import Broker
@@ -46,6 +48,15 @@ KINDS = (
 def run_scan_jobs() -> list[Job]:
     """Run the scan jobs that are queued."""
     return [run_job_inline(job) for job in Job.objects.filter(kind=SCAN, state__in=LIVE)]
+
+
+def index_archives() -> None:
+    """Run the periodic task that updates the archives' scans until it is no longer due."""
+    for _ in range(20):
+        index_changed_archives()
+        if not has_changed_archives(0):
+            return
+    raise AssertionError("An archive can't be indexed. See the log.")
 
 
 def run_replay_job() -> Job:

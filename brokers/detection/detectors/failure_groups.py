@@ -11,11 +11,13 @@ from django.db.models import Exists, OuterRef, Q, Subquery, Value
 from django.db.models.functions import Coalesce
 
 from brokers.alerts.failure_text import find_scanned_group
+from brokers.auto_scans.collected import get_collected_queues
 from brokers.clock import DAY_MS
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.failures.source_queues import SourceQueueFinder
 from brokers.large_tables import Unindexed, match_unindexed
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
+from brokers.messages.scans.store import get_usable_scans
 from brokers.problems.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.problems.finding import Finding
 from brokers.problems.models import Source
@@ -50,6 +52,9 @@ def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
         finding = previous.pop(group.pk, None)
         if finding is None:
             finding = _build_finding(group, sources, "", context.now_ms)
+        elif group.pk in rescanned and scan and scan.is_archive and not finding.delay_ms:
+            # An archive's scan changes every second, which is too often to query the broker for the source again.
+            finding = _build_finding(group, None, finding.source_queue, finding.since_ms)
         elif group.pk in rescanned:
             finding = _build_finding(group, sources, finding.source_queue, finding.since_ms)
         result.findings.append(finding)
@@ -65,10 +70,10 @@ def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
 def _clear_outdated_states(scope: Q, now_ms: int) -> None:
     """A group stops being new or reopened after a while, or when its messages are gone for good."""
     place = {name: OuterRef(name) for name in ("broker", "vhost", "queue")}
-    complete = Scan.objects.filter(
-        **place, is_ready=True, is_archive=False, limit_reason="", scanned_ms__gte=OuterRef("state_ms")
-    )
-    remaining = ScanGroup.objects.filter(group=OuterRef("pk"), scan__is_ready=True, count__gt=0)
+    is_collected = Exists(get_collected_queues().filter(**place))
+    scans = get_usable_scans().filter(Q(is_archive=False) | Q(is_collected))
+    complete = scans.filter(**place, limit_reason="", scanned_ms__gte=OuterRef("state_ms"))
+    remaining = ScanGroup.objects.filter(group=OuterRef("pk"), scan__in=get_usable_scans(), count__gt=0)
     moves = GroupEvent.Kind.REPLAYED, GroupEvent.Kind.ARCHIVED
     removals = GroupEvent.objects.filter(
         group=OuterRef("pk"), kind__in=[*moves, GroupEvent.Kind.DELETED], at_ms__gte=OuterRef("state_ms")
@@ -81,10 +86,12 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
         outdated.update(stored_state=GroupState.OPEN)
 
 
-def _build_finding(group: FailureGroup, sources: SourceQueueFinder, known_source: str, since_ms: int | None) -> Finding:
+def _build_finding(
+    group: FailureGroup, sources: SourceQueueFinder | None, known_source: str, since_ms: int | None
+) -> Finding:
     scanned = find_scanned_group(group.pk)
-    source = sources.find(scanned) if scanned else None
-    delay_ms = _SOURCE_WAIT_MS if scanned and source is None and not known_source else 0
+    source = sources.find(scanned) if scanned and sources else None
+    delay_ms = _SOURCE_WAIT_MS if scanned and sources and source is None and not known_source else 0
     if source is None:
         source = known_source
     count = format_quantity(scanned.count, "message") if scanned and scanned.count else "Messages"

@@ -5,10 +5,12 @@ Failure times can't decide this alone: many libraries record no time, or only th
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from django.db import transaction
+from django.db.models import QuerySet
 
 from brokers.clock import DAY_MS
 from brokers.messages.models import (
@@ -21,6 +23,7 @@ from brokers.messages.models import (
     ScanBaseline,
     ScanGroup,
 )
+from brokers.messages.scans.signals import Arrival
 
 # After this time, the groups of an expired scan are deleted, and would look new.
 _GROUPS_KEPT_MS = 30 * DAY_MS
@@ -79,11 +82,7 @@ def update_group_states(scan: Scan) -> None:
     """Mark a scan's groups as new or reopened. A queue's first scan only records which groups exist."""
     place: dict[str, Any] = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
     unclassified = FailureGroup.objects.filter(**place, stored_state="")
-    for group in unclassified.filter(events__kind=GroupEvent.Kind.RESOLVED).distinct():
-        # Regrouping has copied the history of the messages' former group.
-        last = group.events.filter(kind__in=_STATE_EVENTS).latest("at_ms", "pk")
-        if last.kind == GroupEvent.Kind.RESOLVED:
-            group.change_state(GroupState.RESOLVED, last.at_ms)
+    _restore_resolved_states(unclassified)
     groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
     if before := ScanBaseline.objects.filter(**place).first():
         put_back = ArchivedMessage.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
@@ -97,6 +96,29 @@ def update_group_states(scan: Scan) -> None:
     ScanBaseline.objects.update_or_create(
         baseline | {"is_complete": not scan.limit_reason, "is_empty": not groups}, **place
     )
+
+
+def update_collected_group_states(scan: Scan, failures: Mapping[int, Sequence[Arrival]]) -> None:
+    """Mark a collected queue's groups as new or reopened. Each failure is seen once, so nothing has to be estimated."""
+    unclassified = FailureGroup.objects.filter(scanned__scan=scan, stored_state="")
+    _restore_resolved_states(unclassified)
+    numbers = [number for number, arrivals in failures.items() if arrivals]
+    for scanned in scan.groups.filter(number__in=numbers).select_related("group").defer("sealed", "trend"):
+        group = scanned.group
+        times = [arrival.archived_ms for arrival in failures[scanned.number]]
+        if not group.stored_state and len(times) >= scanned.count:
+            group.change_state(GroupState.NEW, min(times))
+        elif group.state == GroupState.RESOLVED and max(times) > group.state_ms:
+            group.change_state(GroupState.REOPENED, max(group.state_ms, min(times)), GroupEvent.Kind.REOPENED)
+    unclassified.update(stored_state=GroupState.OPEN)
+
+
+def _restore_resolved_states(unclassified: QuerySet[FailureGroup]) -> None:
+    for group in unclassified.filter(events__kind=GroupEvent.Kind.RESOLVED).distinct():
+        # Regrouping has copied the history of the messages' former group.
+        last = group.events.filter(kind__in=_STATE_EVENTS).latest("at_ms", "pk")
+        if last.kind == GroupEvent.Kind.RESOLVED:
+            group.change_state(GroupState.RESOLVED, last.at_ms)
 
 
 def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:

@@ -7,14 +7,16 @@ import logging
 from django.db.models import Exists, OuterRef, Q
 
 from brokers import clock
+from brokers.auto_scans.collected import is_collected
 from brokers.jobs.models import Job, JobState
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, GroupState, Place, Scan, ScanGroup
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.replay_outcome import Outcome, get_replay_result
 from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.replay.watch.state import MAX_WATCH_MS
+from brokers.messages.scans.archive_index.layout import load_manifest
 from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 
 logger = logging.getLogger(__name__)
 Kind = GroupEvent.Kind
@@ -48,9 +50,10 @@ def apply_latest_replay_result(scan: Scan) -> None:
 def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     """Return a replay's unresolved groups that have no messages left, unless their state changed after it started."""
     place = Q(broker_id=job.broker_id, vhost=spec.vhost, queue=spec.queue)
-    scans = Scan.objects.filter(
-        place, is_ready=True, expires_ms__gt=clock.now_ms(), is_archive__in={False, spec.from_archive}
-    )
+    scans = get_usable_scans().filter(place, is_archive__in={False, spec.from_archive})
+    if spec.from_archive and is_collected(job.broker_id or 0, spec.vhost, spec.queue):
+        # Nothing updates a scan of the queue from before it was collected.
+        scans = scans.filter(is_archive=True)
     if any(scan.limit_reason for scan in scans):
         return []  # A partial scan can't show that no messages are left.
     try:
@@ -64,9 +67,13 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     # If a later job took the group's last messages, that job's result decides.
     later = GroupEvent.objects.filter(group=OuterRef("pk"), job__gt=job, kind__in=[Kind.REPLAYED, Kind.ARCHIVED])
     remaining |= Q(Exists(later))
-    if spec.from_archive:  # The archive may have no scan.
+    if spec.from_archive:  # The scan may not have the newest messages yet.
         archived = ArchivedMessage.objects.filter(place).exclude(place=Place.COPY).values("group_key")
+        scan = next((scan for scan in scans if scan.is_archive), None)
+        unscanned = archived.filter(pk__gt=load_manifest(scan).last_id if scan else 0)
         replayed |= Q(key__in=archived.filter(place=Place.REPLAYED, job=job))
-        remaining |= Q(key__in=archived.filter(Q(place=Place.HERE) | Q(job__gt=job)))
+        remaining |= Q(key__in=unscanned.filter(place=Place.HERE))
+        remaining |= Q(key__in=archived.filter(job__gt=job, place=Place.LEAVING))
+        remaining |= Q(key__in=unscanned.filter(job__gt=job, place=Place.REPLAYED))
     groups = FailureGroup.objects.filter(place, replayed, ~remaining, state_ms__lt=job.created_ms)
     return list(groups.exclude(stored_state=GroupState.RESOLVED))

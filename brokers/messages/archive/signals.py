@@ -4,5 +4,5 @@ from django.dispatch import Signal
 
 # Messages from a queue were added to the open archive. Further arguments: `ids` and `messages`.
 messages_stored = Signal()
-# Messages entered or left the archive in any way.
+# Messages entered or left the archive in any way. `is_append=True` means that new rows are the only change.
 archive_changed = Signal()

@@ -43,7 +43,8 @@ class ScanSelectionSummary:
         chosen = sorted(weights)
         for row, stored in zip(chosen, iter_messages(self.scan, self.selected.index, chosen), strict=True):
             raw = stored.raw
-            yield Delivery(0, False, raw.exchange, raw.routing_key, raw.properties, raw.body), weights[row]
+            if stored.has_content:
+                yield Delivery(0, False, raw.exchange, raw.routing_key, raw.properties, raw.body), weights[row]
 
     def _choose_rows(self, rows: list[int]) -> dict[int, int]:
         classes = self._classify(rows, ["group", "route", "replays"])

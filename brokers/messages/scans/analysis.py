@@ -32,7 +32,7 @@ from brokers.messages.scans.removals import close_removal_events
 from brokers.messages.scans.values import Fields, decode_column, iter_fields, write_entries
 from brokers.messages.scans.variants import VariantFinder, list_variant_keys
 
-_ANALYZED_COLUMNS: Final = ["group", "failed_s", "route", "token", "replays", "is_cut", "content"]
+ANALYZED_COLUMNS: Final = ["group", "failed_s", "route", "token", "replays", "is_cut", "content"]
 
 K = TypeVar("K", bound=Hashable)
 
@@ -94,7 +94,7 @@ class _Analyzer:
             is_old = index.remaining_mask & (records["added"] < index.revision)
             self._listed_keys = {index.group_keys[number] for number in np.unique(records["group"][is_old])} - {OTHER}
             summaries = (load_summary(self._scan, group) for group in self._scan.groups.filter(count__gt=0))
-            self._listed_kinds = {_get_kind(summary.exception, summary.message) for summary in summaries}
+            self._listed_kinds = {get_error_kind(summary.exception, summary.message) for summary in summaries}
             is_due = is_old & index.build_mask_for_groups([OTHER] if len(self._listed_keys) < MAX_GROUPS else [])
         due = [(one, rows) for one, rows in index.list_segments() if not one.is_analyzed or is_due[rows].any()]
         counts = {"analyzed": 0, "total": sum(segment.count for segment, _ in due)}
@@ -117,9 +117,13 @@ class _Analyzer:
         for message, (last_group, added, removal) in zip(messages, before, strict=True):
             running.raise_if_stop_requested()
             entry = extract_index_entry(self._reader, message.raw)
+            if not message.has_content:
+                entry = msgspec.structs.replace(
+                    entry, group_key=index.group_keys[last_group], fields={}, search_text=""
+                )
             if not removal:
                 last_key = index.group_keys[last_group] if added < index.revision else ""
-                self._regrouping.add_message(message, entry.group_key, entry.failed_s, last_key)
+                self._regrouping.add_message(message.raw, entry.group_key, entry.failed_s, last_key)
                 self._list_group_if_there_is_room(entry)
             is_listed = entry.group_key in (self._groups if removal else self._listed_keys)
             group = self._groups.setdefault(entry.group_key if is_listed else OTHER, len(self._groups))
@@ -127,18 +131,22 @@ class _Analyzer:
             token = self._tokens.setdefault(entry.replay_token, len(self._tokens))
             analyzed.append((group, entry.failed_s or 0, route, token, entry.replays, entry.is_cut, entry.content_hash))
             entries.append(entry)
-        records[_ANALYZED_COLUMNS] = analyzed
+        records[ANALYZED_COLUMNS] = analyzed
         write_entries(self._scan, segment, entries)
 
     def _list_group_if_there_is_room(self, entry: IndexEntry) -> None:
-        """One error with varying text can use up all groups, so other kinds of errors have room of their own."""
-        kind = _get_kind(entry.fields.get("exception", ""), entry.fields.get(ERROR, ""))
-        if len(self._listed_keys) < MAX_GROUPS + (0 if kind in self._listed_kinds else MAX_GROUPS // 2):
+        kind = get_error_kind(entry.fields.get("exception", ""), entry.fields.get(ERROR, ""))
+        if has_room_for_group(len(self._listed_keys), is_known_kind=kind in self._listed_kinds):
             self._listed_keys.add(entry.group_key)
             self._listed_kinds.add(kind)
 
 
-def _get_kind(exception: str, message: str) -> str:
+def has_room_for_group(listed: int, *, is_known_kind: bool) -> bool:
+    """One error with varying text can use up all groups, so other kinds of errors have room of their own."""
+    return listed < MAX_GROUPS + (0 if is_known_kind else MAX_GROUPS // 2)
+
+
+def get_error_kind(exception: str, message: str) -> str:
     return exception or message.partition(" ")[0]
 
 
@@ -181,7 +189,7 @@ def _count_growth(scan: Scan, draft: Draft) -> dict[str, int]:
     if draft.read is None:
         return dict(scan.groups.values_list("group__key", "growth"))
     # After a partial scan, a message that is found for the first time may be old.
-    if not scan.is_ready or scan.limit_reason or scan.is_archive:
+    if not scan.is_ready or scan.limit_reason:
         return {}
     records = draft.index.records
     counts = np.bincount(records["group"][records["added"] == draft.index.revision])

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
-from brokers.messages.scans.index import Mask, Rows, ScanIndex, load_index
+from brokers.messages.scans.index import Mask, ScanIndex, load_index
 from brokers.messages.scans.records import RECORD, Removal, RemovalKind
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.segments import (
@@ -52,7 +52,7 @@ class Draft(msgspec.Struct):
 
 
 def get_next_revision(scan: Scan, running: RunningJob) -> int:
-    """Return the next scan ID. Job IDs are unique and ordered across scans, which `stories` relies on."""
+    """Return the next scan ID. Job IDs are unique across scans."""
     return max(running.job.pk, store.get_scan_id(scan) + 1 if scan.is_ready else 1)
 
 
@@ -78,15 +78,15 @@ class DraftBuilder:
     def stored_bytes(self) -> int:
         return self._reused_bytes + self._writer.stored_bytes
 
-    def keep(self, rows: int | Rows, positions: int | Rows, delivery_count: int | None = None) -> None:
-        self._positions[rows] = positions
+    def keep(self, row: int, position: int, delivery_count: int | None) -> None:
+        self._positions[row] = position
         if delivery_count is not None:
-            self._origins[rows] = delivery_count
+            self._origins[row] = delivery_count
 
     def add(self, message: store.StoredMessage) -> None:
         record = self._record[0]
         record["digest"], record["size"] = bytes.fromhex(message.digest), message.size
-        record["position"], record["origin"] = message.position, message.archive_id or -1
+        record["position"], record["origin"] = message.position, -1
         self._added += self._record.tobytes()
         self._writer.add(message)
 

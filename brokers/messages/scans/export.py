@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
@@ -61,9 +61,9 @@ class ScanExport:
 
 
 def _load_whole_message(message: StoredMessage) -> RawMessage:
-    if not message.is_body_truncated:
+    if message.has_content and not message.is_body_truncated:
         return message.raw
     row = next(iter_loaded_messages([message.archive_id or 0]), None)
     if row is None:
         raise ScanUnavailableError("A message left the archive during the export.")
-    return replace(message.raw, body=read_content(row).body)
+    return read_content(row)

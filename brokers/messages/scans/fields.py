@@ -4,26 +4,28 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
+from itertools import islice, repeat
+from typing import Any, Final
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.messages.models import Scan, ScanChunk
+from brokers.messages.scans.archive_index.layout import BlockRows, load_manifest
 from brokers.messages.scans.extract import is_key_field, is_short_text
-from brokers.messages.scans.index import Mask, ScanIndex
-from brokers.messages.scans.store import ScanUnavailableError, read_chunk
+from brokers.messages.scans.index import MAX_NAMES, Mask, ScanIndex
+from brokers.messages.scans.records import iter_spans
+from brokers.messages.scans.store import ScanUnavailableError, iter_chunks, read_chunk
 from brokers.messages.scans.values import Fields, decode_column
 
 MAX_FIELDS: Final = 300
 # A message's code is one byte: no value, one of the field's most common values, or any other value.
 _ABSENT, _OTHER, _MAX_VALUES = 0, 255, 254
 _MAX_CANDIDATES: Final = 500
-_MAX_NAMES: Final = 1000
 # The most bytes in all columns together, which limits the fields of a very large scan.
 _MAX_CODES: Final = 32 << 20
 _SHOWN_VALUES: Final = 3
@@ -73,10 +75,7 @@ class FieldCollector:
 
     def __init__(self, index: ScanIndex) -> None:
         self._size = len(index)
-        # A value that dominates a small group can be rare overall, so each group's first and last values are kept.
-        groups, self._is_example = index.records["group"], np.zeros(len(index), np.bool_)
-        self._is_example[np.unique(groups, return_index=True)[1]] = True
-        self._is_example[::-1][np.unique(groups[::-1], return_index=True)[1]] = True
+        self._is_example = _find_examples(index.records["group"])
         self._names: Counter[str] = Counter()
         self._counts: dict[str, Counter[str]] = {}
         self._examples: dict[str, set[str]] = {}
@@ -84,7 +83,7 @@ class FieldCollector:
     @property
     def names(self) -> list[str]:
         """The names of the most common fields."""
-        return sorted(name for name, _ in self._names.most_common(_MAX_NAMES) if name.isprintable())
+        return sorted(name for name, _ in self._names.most_common(MAX_NAMES) if name.isprintable())
 
     @cached_property
     def columns(self) -> list[Column]:
@@ -108,8 +107,8 @@ class FieldCollector:
                 if len(counts) > 3 * _MAX_CANDIDATES + len(kept):
                     common = dict(counts.most_common(_MAX_CANDIDATES))
                     self._counts[name] = Counter(common | {value: counts[value] for value in kept})
-        if len(self._names) > 10 * _MAX_NAMES:
-            self._names = Counter(dict(self._names.most_common(_MAX_NAMES)))
+        if len(self._names) > 10 * MAX_NAMES:
+            self._names = Counter(dict(self._names.most_common(MAX_NAMES)))
 
     def encode(self, rows: slice, fields: Fields) -> None:
         for column in self.columns:
@@ -118,8 +117,83 @@ class FieldCollector:
                 column.codes[rows.start + offset] = codes.get(value, _OTHER)
 
 
+def _find_examples(groups: NDArray[Any]) -> Mask:
+    """A value that dominates a small group can be rare overall, so each group's first and last values are kept."""
+    is_example = np.zeros(len(groups), np.bool_)
+    is_example[np.unique(groups, return_index=True)[1]] = True
+    is_example[::-1][np.unique(groups[::-1], return_index=True)[1]] = True
+    return is_example
+
+
+def collect_block_columns(
+    groups: NDArray[Any], segments: Sequence[tuple[slice, Mapping[str, dict[int, str]]]]
+) -> list[Column]:
+    """Build the columns for one block of an archive's scan. A value that is unique here may repeat in other blocks."""
+    names: Counter[str] = Counter()
+    for _, fields in segments:
+        names.update({name: len(column) for name, column in fields.items()})
+    examples = np.flatnonzero(_find_examples(groups)).tolist()
+    columns = []
+    for name in [name for name, _ in names.most_common() if is_key_field(name)][:MAX_FIELDS]:
+        values: list[str | None] = []
+        for rows, fields in segments:
+            values += map(fields.get(name, {}).get, range(rows.stop - rows.start))
+        counts = Counter(filter(None, values))
+        counts.update({value for row in examples if (value := values[row])})
+        listed = [value for value, _ in counts.most_common(_MAX_VALUES) if is_short_text(value)]
+        codes: dict[str | None, int] = {value: code for code, value in enumerate(listed, 1)}
+        codes[None] = _ABSENT
+        columns.append(Column(name, listed, bytearray(map(codes.get, values, repeat(_OTHER)))))
+    return columns
+
+
+def _iter_block_columns(scan: Scan) -> Iterator[tuple[int, list[Column]]]:
+    """Yield each block's number of rows and its columns."""
+    blocks = load_manifest(scan).blocks
+    numbers = [block.fields_number for block in blocks if block.fields_number]
+    stored = iter_chunks(scan, ScanChunk.Kind.FIELDS, list[Column], numbers)
+    for block in blocks:
+        size = sum(segment.count for segment in block.segments)
+        if block.fields_number:
+            yield size, next(stored)
+            continue
+        groups = read_chunk(scan, ScanChunk.Kind.BLOCK, BlockRows, block.number).records["group"]
+        segments = [
+            (rows, read_chunk(scan, ScanChunk.Kind.VALUES, dict[str, dict[int, str]], segment.number))
+            for segment, rows in iter_spans(block.segments)
+        ]
+        yield size, collect_block_columns(groups, segments)
+
+
+def _join_block_columns(scan: Scan) -> list[Column]:
+    parts: dict[str, list[tuple[int, Column]]] = {}
+    total = 0
+    for size, columns in _iter_block_columns(scan):
+        for column in columns:
+            if column.name in parts or len(parts) < MAX_FIELDS:
+                parts.setdefault(column.name, []).append((total, column))
+        total += size
+    joined = (_join_column(name, found, total) for name, found in parts.items())
+    return list(islice((column for column in joined if column.values), _MAX_CODES // max(1, total)))
+
+
+def _join_column(name: str, parts: Sequence[tuple[int, Column]], size: int) -> Column:
+    counts: Counter[str] = Counter()
+    for _, part in parts:
+        found = np.bincount(np.frombuffer(part.codes, np.uint8))[1:].tolist()
+        counts.update(dict(zip(part.values, found, strict=False)))
+    column = Column(name, [value for value, count in counts.most_common(_MAX_VALUES) if count > 1], bytearray(size))
+    codes = {value: code for code, value in enumerate(column.values, 1)}
+    for start, part in parts:
+        table = bytes([_ABSENT, *map(codes.get, part.values, repeat(_OTHER))]).ljust(256, bytes([_OTHER]))
+        column.codes[start : start + len(part.codes)] = part.codes.translate(table)
+    return column
+
+
 def load_columns(scan: Scan) -> list[Column]:
     """Load the common field values of a scan's messages. Raises ScanUnavailableError."""
+    if scan.is_archive:
+        return _join_block_columns(scan)
     revision, columns = read_chunk(scan, ScanChunk.Kind.FIELDS, tuple[int, list[Column]])
     if revision != scan.revision:
         raise ScanUnavailableError

@@ -27,10 +27,11 @@ from brokers.nul_characters import remove_nul_characters
 MAX_GROUPS: Final = 500
 # The key of the group that collects the messages of all further groups.
 OTHER: Final = "other"
-_OTHER_SUMMARY: Final = GroupSummary(
+OTHER_SUMMARY: Final = GroupSummary(
     "Other failures", "Other failures", f"Messages beyond the first {MAX_GROUPS} groups"
 )
-_TREND_POINTS: Final = 48
+REMOVED_SUMMARY: Final = GroupSummary("Removed messages", "Removed messages")
+TREND_POINTS: Final = 48
 COUNTED_FIELDS: Final = ("count", "came_back", "first_failure_s", "last_failure_s", "trend", "sealed")
 
 
@@ -41,7 +42,7 @@ def build_scan_groups(scan: Scan, index: ScanIndex, reader: ContentReader) -> li
     numbers, latest = np.unique(index.records["group"][rows], return_index=True)
     groups = []
     for number, message in zip(numbers.tolist(), iter_messages(scan, index, rows[latest]), strict=True):
-        summary = _OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.raw))
+        summary = OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.raw))
         groups.append(ScanGroup(scan=scan, number=number, sealed=store.encrypt_value(scan, summary)))
     update_group_counts(scan, index, groups)
     return groups
@@ -58,9 +59,9 @@ def update_group_counts(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup
         group.first_failure_s, group.last_failure_s, group.trend = None, None, []
         if len(times) and first_s and last_s:
             group.first_failure_s, group.last_failure_s = int(times.min()), int(times.max())
-            group.trend = np.histogram(times, _TREND_POINTS, (first_s, last_s + 1))[0].tolist()
+            group.trend = np.histogram(times, TREND_POINTS, (first_s, last_s + 1))[0].tolist()
         summary = load_summary(scan, group)
-        shared = "" if index.group_keys[group.number] == OTHER else find_shared_text(variants)
+        shared = "" if index.group_keys[group.number] == OTHER else find_shared_text(one.text for one in variants)
         summary = msgspec.structs.replace(
             summary, variants=len(variants), shared_text=shared or summary.shared_text or summary.message
         )
@@ -69,10 +70,28 @@ def update_group_counts(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup
 
 def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], growth: Mapping[str, int]) -> None:
     """Replace a scan's groups. `growth` counts the new messages by group key."""
+    by_key = {index.group_keys[scanned.number]: scanned for scanned in groups}
+    link_failure_groups(scan, by_key)
+    for key, scanned in by_key.items():
+        scanned.growth = growth.get(key, 0)
+    scan.groups.all().delete()
+    ScanGroup.objects.bulk_create(groups, 100)
+
+
+def remove_message_text(summary: GroupSummary) -> GroupSummary:
+    """Describe a group whose messages were erased. Without an exception type, even the name can be their text."""
+    name = summary.name if summary.exception or not summary.message else REMOVED_SUMMARY.name
+    return GroupSummary(
+        name, name, exception=summary.exception, source_queue=summary.source_queue, reason=summary.reason
+    )
+
+
+def link_failure_groups(scan: Scan, groups: Mapping[str, ScanGroup]) -> None:
+    """Set each row's failure group, which is created or updated by its key."""
     place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
-    known = {group.key: group for group in FailureGroup.objects.filter(**place)}
-    for scanned in groups:
-        key, summary = index.group_keys[scanned.number], load_summary(scan, scanned)
+    known = {group.key: group for group in FailureGroup.objects.filter(**place, key__in=groups)}
+    for key, scanned in sorted(groups.items()):
+        summary = load_summary(scan, scanned)
         # The scans of a queue and of its archive can find a group at the same time.
         group = known.get(key) or FailureGroup.objects.get_or_create(key=key, defaults={"read_ms": 0}, **place)[0]
         # Without an exception type, the name can be text from a message, which isn't stored unencrypted.
@@ -81,32 +100,38 @@ def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], 
         group.first_failure_s = min(filter(None, (group.first_failure_s, scanned.first_failure_s)), default=None)
         group.grouping_version = VERSION
         group.save(update_fields=["grouping_version", "title", "read_ms", "first_failure_s"])
-        scanned.group, scanned.growth = group, growth.get(key, 0)
-    scan.groups.all().delete()
-    ScanGroup.objects.bulk_create(groups, 100)
+        scanned.group = group
 
 
 def record_repeated_failures(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
     """Count the messages that failed again after a replay, and save the counts."""
     returned = index.records[index.repeated_failures_mask & index.remaining_mask]
-    if not len(returned):
-        return
-    scanned_ms, by_number = scan.scanned_ms or 0, {scanned.number: scanned.group for scanned in groups}
-    by_token = Counter(index.tokens[number] for number in returned["token"].tolist())
+    group_ids = {scanned.number: scanned.group_id for scanned in groups}
+    returns: dict[str, dict[int, tuple[int, int]]] = {}
+    for token, number, failed_s in returned[["token", "group", "failed_s"]].tolist():
+        by_group = returns.setdefault(index.tokens[token], {})
+        count, last_s = by_group.get(group_ids[number], (0, 0))
+        by_group[group_ids[number]] = count + 1, max(last_s, failed_s)
+    if returns:
+        save_repeated_failures(scan, returns)
+
+
+def save_repeated_failures(scan: Scan, returns: Mapping[str, Mapping[int, tuple[int, int]]]) -> None:
+    """`returns` has a count and the last failure time, by replay token and failure group ID."""
+    scanned_ms = scan.scanned_ms or 0
     jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue))
     for job_id, token, created_ms in jobs.values_list("pk", KT("params__token"), "created_ms"):
-        if token not in by_token:
+        if token not in returns:
             continue
+        total = sum(count for count, _ in returns[token].values())
         dead_lettered_again.record_repeated_failure_counts(
-            Counter({token: by_token[token]}), scan.broker_id, scan.vhost, scan.queue
+            Counter({token: total}), scan.broker_id, scan.vhost, scan.queue
         )
-        of_job = returned[returned["token"] == index.tokens.index(token)]
-        for number in np.unique(of_job["group"]).tolist():
-            times = of_job["failed_s"][of_job["group"] == number]
-            last_ms = int(times.max()) * 1000 + 999
+        for group_id, (count, last_s) in returns[token].items():
+            last_ms = last_s * 1000 + 999
             # Some libraries keep the time of the first failure. Then only the scan's time is known.
             at_ms = min(last_ms, scanned_ms) if last_ms >= created_ms else scanned_ms
             event, _ = GroupEvent.objects.get_or_create(
-                group=by_number[number], kind=GroupEvent.Kind.CAME_BACK, job_id=job_id, defaults={"at_ms": at_ms}
+                group_id=group_id, kind=GroupEvent.Kind.CAME_BACK, job_id=job_id, defaults={"at_ms": at_ms}
             )
-            GroupEvent.objects.filter(pk=event.pk, count__lt=len(times)).update(count=len(times), at_ms=at_ms)
+            GroupEvent.objects.filter(pk=event.pk, count__lt=count).update(count=count, at_ms=at_ms)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from functools import cached_property
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 import numpy as np
@@ -13,12 +13,15 @@ from numpy.typing import NDArray
 
 from brokers.messages.identity import DIGEST_SIZE
 from brokers.messages.models import Scan, ScanChunk, ScanGroup
-from brokers.messages.scans.records import DIGEST, FORMAT_1_COLUMNS, RECORD, Removal, Segment
-from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, get_scan_id, read_chunk
+from brokers.messages.scans.archive_index.layout import ARCHIVE_RECORD, BlockRows, load_manifest
+from brokers.messages.scans.records import DIGEST, FORMAT_1_COLUMNS, RECORD, Removal, Segment, iter_spans
+from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, get_scan_id, iter_chunks, read_chunk
 
+K = TypeVar("K", bound=Hashable)
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 
+MAX_NAMES: Final = 1000
 # Marks a `Scan.removals_state` that belongs to `RecentRemovals`. Warren 1.0 stored a bit mask.
 REMOVALS_FORMAT: Final = "v2"
 
@@ -83,7 +86,7 @@ class ScanIndex(msgspec.Struct, dict=True):
     digests: bytes | None = None
 
     def __len__(self) -> int:
-        return len(self.packed) // RECORD.itemsize
+        return len(self.records)
 
     @property
     def records(self) -> NDArray[Any]:
@@ -101,13 +104,15 @@ class ScanIndex(msgspec.Struct, dict=True):
 
     def list_segments(self, among: Mask | None = None) -> list[tuple[Segment, slice]]:
         """Return each segment with its rows, or only those that contain one of the messages in `among`."""
-        found, start = [], 0
-        for segment in self.segments:
-            rows = slice(start, start + segment.count)
-            start = rows.stop
-            if among is None or among[rows].any():
-                found.append((segment, rows))
-        return found
+        return [(segment, rows) for segment, rows in iter_spans(self.segments) if among is None or among[rows].any()]
+
+    def find_read_ms(self, scan_id: int) -> int | None:
+        """Return when the messages were read for a scan ID, or None if this scan doesn't have that ID."""
+        return self.reads.get(scan_id)
+
+    def get_added_times(self, rows: Rows) -> NDArray[np.int64]:
+        """Return when the rows were first found, in Unix milliseconds. Very old rows only keep their order."""
+        return np.array([self.reads.get(added, added) for added in self.records["added"][rows].tolist()], np.int64)
 
     def list_rows(self, mask: Mask) -> Rows:
         """Return the selected rows in queue order."""
@@ -153,6 +158,22 @@ class ScanIndex(msgspec.Struct, dict=True):
         return times[times > 0]
 
 
+class ArchiveIndex(ScanIndex):
+    """The blocks of an archive's scan, joined. Every scan ID since the first one stays valid."""
+
+    first_revision: int = 0
+
+    @property
+    def records(self) -> NDArray[Any]:
+        return np.frombuffer(self.packed, ARCHIVE_RECORD)
+
+    def find_read_ms(self, scan_id: int) -> int | None:
+        return scan_id if self.first_revision <= scan_id <= self.revision else None
+
+    def get_added_times(self, rows: Rows) -> NDArray[np.int64]:
+        return self.records["added"][rows]
+
+
 class DigestMatcher:
     """Finds rows by digest. Each row is returned once, and identical messages are returned in queue order."""
 
@@ -174,7 +195,9 @@ class DigestMatcher:
 
 
 def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
-    """Return a scan's index. Raises ScanUnavailableError, also if the scan has changed since it was loaded."""
+    """Return a scan's index. Raises ScanUnavailableError, also if a queue was rescanned since `scan` was loaded."""
+    if scan.is_archive:
+        return _join_blocks(scan)
     index = read_chunk(scan, ScanChunk.Kind.INDEX, ScanIndex)
     if index.revision != scan.revision:
         raise ScanUnavailableError
@@ -185,6 +208,38 @@ def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
         recent = decrypt_value(scan, scan.removed, RecentRemovals)
         index.records["removal"], index.removals = np.frombuffer(recent.numbers, "<u4"), recent.removals
     return index
+
+
+def _join_blocks(scan: Scan) -> ArchiveIndex:
+    manifest = load_manifest(scan)
+    index = ArchiveIndex(revision=scan.revision, first_revision=manifest.first_revision, regrouped=manifest.regrouped)
+    routes: dict[bytes, int] = {}
+    tokens = {"": 0}
+    removals: dict[Removal | None, int] = {None: 0}
+    names: set[str] = set()
+    for rows in iter_chunks(scan, ScanChunk.Kind.BLOCK, BlockRows, [block.number for block in manifest.blocks]):
+        _translate_numbers(rows.records["route"], rows.routes, routes)
+        _translate_numbers(rows.records["token"], rows.tokens, tokens)
+        _translate_numbers(rows.records["removal"], [None, *rows.removals], removals)
+        index.packed += rows.packed
+        names.update(rows.field_names)
+    index.segments = [segment for block in manifest.blocks for segment in block.segments]
+    index.packed_routes = msgspec.Raw(msgspec.msgpack.encode(list(map(msgspec.Raw, routes))))
+    index.tokens = list(tokens)
+    index.removals = list(filter(None, removals))
+    index.field_names = sorted(names)[:MAX_NAMES]
+    for group in map(manifest.groups.get, range(max(manifest.groups, default=-1) + 1)):
+        variants = group.variants if group else {}
+        index.group_keys.append(group.key if group else "")
+        index.variants.append([variants.get(number, "") for number in range(max(variants, default=0) + 1)])
+    order = np.argsort(index.records["origin"], kind="stable")
+    index.records["position"][order] = np.cumsum(index.remaining_mask[order])
+    return index
+
+
+def _translate_numbers(column: NDArray[Any], values: Iterable[K], numbers: dict[K, int]) -> None:
+    """Make a column refer to `numbers`, which is extended as needed, instead of to positions in `values`."""
+    column[:] = np.array([numbers.setdefault(value, len(numbers)) for value in values])[column]
 
 
 def _convert_format_1(scan: Scan, index: ScanIndex, digests: bytes) -> None:

@@ -15,17 +15,17 @@ from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
-from brokers.messages.content import load_content_reader
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
 from brokers.messages.replay.watch.results import classify_arrivals_in_scan
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.analysis import analyze_scan
+from brokers.messages.scans.archive import is_outdated, refresh_archive_scan
+from brokers.messages.scans.archive_index.changes import mark_archive_changed
 from brokers.messages.scans.draft import Draft, get_next_revision
-from brokers.messages.scans.extract import get_analysis_version
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.signals import queue_scanned
-from brokers.messages.scans.sources import draft_archive_scan, draft_queue_scan
+from brokers.messages.scans.sources import draft_queue_scan
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 
@@ -42,9 +42,9 @@ class ScanOutdatedError(store.ScanUnavailableError):
         )
 
 
-def get_scan_jobs(broker_id: int, vhost: str, queue: str, *, is_archive: bool = False) -> QuerySet[Job]:
+def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
     """Return a queue's scan jobs, newest first."""
-    source = _build_scan_lock_key(broker_id, vhost, queue, is_archive=is_archive)
+    source = _build_scan_lock_key(broker_id, vhost, queue)
     # Only restoring a backup pauses a scan, and nothing resumes it.
     return Job.objects.filter(kind=SCAN, source=source).exclude(state=JobState.PAUSED).order_by("-pk")
 
@@ -52,11 +52,6 @@ def get_scan_jobs(broker_id: int, vhost: str, queue: str, *, is_archive: bool = 
 def start_scan(broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, **params: int) -> Job:
     """Queue a scan of up to `limit` messages. Raises BusyError if the queue is already being scanned."""
     return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES), **params)
-
-
-def start_archive_scan(broker: Broker, vhost: str, queue: str, by_whom: str = "") -> Job:
-    """Queue a scan of a queue's archived messages. Raises BusyError if one is in progress."""
-    return _enqueue_scan_job(broker, vhost, queue, by_whom, archive=1)
 
 
 def refresh_scan(scan: Scan) -> Scan:
@@ -67,8 +62,12 @@ def refresh_scan(scan: Scan) -> Scan:
     """
     if not store.can_decrypt(scan):
         raise store.ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
-    if scan.version != get_analysis_version(load_content_reader(scan.queue)):
-        last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue, is_archive=scan.is_archive).first()
+    if scan.is_archive:
+        if not refresh_archive_scan(scan):
+            raise ScanOutdatedError
+        return scan
+    if is_outdated(scan):
+        last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue).first()
         if (
             last
             and last.state == JobState.FAILED
@@ -77,9 +76,7 @@ def refresh_scan(scan: Scan) -> Scan:
         ):
             raise store.ScanUnavailableError("Warren could not apply new masking or decoding settings to this scan.")
         with suppress(jobs.BusyError):
-            _enqueue_scan_job(
-                scan.broker, scan.vhost, scan.queue, "", scan=scan.pk, **({"archive": 1} if scan.is_archive else {})
-            )
+            _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
         raise ScanOutdatedError
     exclude_removed_messages_from_scan(scan)
     return scan
@@ -87,7 +84,7 @@ def refresh_scan(scan: Scan) -> Scan:
 
 def discard_scans(scans: QuerySet[Scan]) -> None:
     """Delete scans, after updating the failure history with any messages that Warren removed from the queue."""
-    for scan in scans.filter(is_ready=True):
+    for scan in scans.filter(is_ready=True, is_archive=False):
         with suppress(store.ScanUnavailableError):
             exclude_removed_messages_from_scan(scan)
     store.delete_scans(scans)
@@ -109,15 +106,19 @@ def delete_old_scans() -> None:
 
 
 def run_scan(running: RunningJob) -> None:
-    """Run a scan job, which reads the messages of a queue or its archive, and analyzes the new ones.
+    """Run a scan job, which reads the messages of a queue and analyzes the new ones.
 
     If the job's parameters name an existing scan, only the analysis is repeated.
     """
     broker = running.job.broker
     if broker is None:
         raise JobFailedError("The broker was removed.")
+    if "archive" in running.params:
+        # Warren 1.1 queued this job.
+        mark_archive_changed(broker.pk, running.params["vhost"], running.params["queue"])
+        return
     if "scan" in running.params:
-        for outdated in broker.scans.filter(pk=running.params["scan"], is_ready=True):
+        for outdated in broker.scans.filter(pk=running.params["scan"], is_ready=True, is_archive=False):
             with _stop_if_discarded(outdated, running):
                 index = load_index(outdated, with_recent_removals=False)
                 index.revision = get_next_revision(outdated, running)
@@ -126,19 +127,16 @@ def run_scan(running: RunningJob) -> None:
                 exclude_removed_messages_from_scan(outdated)
         return
     # Each read of a queue can count toward a delivery limit, so a resumed job doesn't repeat it.
-    is_resumed = "scan" in running.progress and not running.params.get("archive")
+    is_resumed = "scan" in running.progress
     scan = broker.scans.filter(pk=running.progress["scan"]).first() if is_resumed else _open_scan(running, broker)
     if scan is None or (is_resumed and not scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists()):
         raise JobFailedError("The scan was interrupted. The messages are still in the queue.")
     with _stop_if_discarded(scan, running):
-        if scan.is_archive:
-            analyze_scan(scan, draft_archive_scan(scan, running), running)
-        else:
-            if not is_resumed:
-                store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running))
-            analyze_scan(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), running)
-            classify_arrivals_in_scan(scan)
-            queue_scanned.send(Scan, scan=scan, job=running.job)
+        if not is_resumed:
+            store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running))
+        analyze_scan(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), running)
+        classify_arrivals_in_scan(scan)
+        queue_scanned.send(Scan, scan=scan, job=running.job)
         exclude_removed_messages_from_scan(scan)
         archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
         running.detail = f"Scanned {format_count_with_noun(scan.count, 'message')}.{archived}"
@@ -158,11 +156,12 @@ def _stop_if_discarded(scan: Scan, running: RunningJob) -> Iterator[None]:
 
 def _open_scan(running: RunningJob, broker: Broker) -> Scan:
     """Return the scan to update, or a new one."""
-    vhost, queue, is_archive = running.params["vhost"], running.params["queue"], "archive" in running.params
-    scan = store.find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive)
+    vhost = running.params["vhost"]
+    queue = running.params["queue"]
+    scan = store.find_latest_scan(broker.pk, vhost, queue)
     if scan is None or not store.can_decrypt(scan):
-        discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive))
-        scan = store.create_scan(broker, vhost, queue, running.job.by_whom, is_archive=is_archive)
+        discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=False))
+        scan = store.create_scan(broker, vhost, queue, running.job.by_whom)
     if not running.job.is_automatic:
         # The scan must not expire during a long read. Automatic reads are short, and are retried indefinitely.
         soon_ms = clock.now_ms() + clock.HOUR_MS
@@ -181,7 +180,7 @@ def _enforce_storage_limit() -> None:
 
 
 def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **params: int) -> Job:
-    source = _build_scan_lock_key(broker.pk, vhost, queue, is_archive="archive" in params)
+    source = _build_scan_lock_key(broker.pk, vhost, queue)
     for paused in Job.objects.filter(kind=SCAN, source=source, state=JobState.PAUSED):
         with suppress(jobs.JobEndedError):
             jobs.cancel_job(paused.pk)
@@ -195,9 +194,9 @@ def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **pa
     )
 
 
-def _build_scan_lock_key(broker_id: int, vhost: str, queue: str, *, is_archive: bool) -> str:
+def _build_scan_lock_key(broker_id: int, vhost: str, queue: str) -> str:
     """Return the lock key that allows only one job per scan at a time.
 
     It differs from the key that replays use, so that a paused replay doesn't prevent a scan.
     """
-    return json.dumps(["archive scan" if is_archive else SCAN, broker_id, vhost, queue])
+    return json.dumps([SCAN, broker_id, vhost, queue])

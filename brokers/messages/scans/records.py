@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final
 
@@ -20,19 +21,18 @@ FORMAT_1_COLUMNS: Final = [
     ("token", "<u4"),
     ("replays", "<u2"),
 ]
-RECORD: Final = np.dtype(
-    [
-        *FORMAT_1_COLUMNS,
-        ("variant", "u1"),  # a number in the group's list of variants
-        ("is_cut", "?"),  # only part of the message is searchable
-        ("content", "<u8"),  # a hash of the message ID and body, which usually survives a replay
-        ("digest", DIGEST),
-        ("position", "<u4"),  # in the queue, at the last read
-        ("added", "<u4"),  # the ID of the scan that first found the message
-        ("removal", "<u4"),  # a number in the list of removals, counted from 1. 0 if the message is still there
-        ("origin", "<i8"),  # an archived message's ID, or a queued message's delivery count. -1 if there is none
-    ]
-)
+COLUMNS: Final = [
+    *FORMAT_1_COLUMNS,
+    ("variant", "u1"),  # a number in the group's list of variants
+    ("is_cut", "?"),  # only part of the message is searchable
+    ("content", "<u8"),  # a hash of the message ID and body, which usually survives a replay
+    ("digest", DIGEST),
+    ("position", "<u4"),  # in the queue, at the last read
+    ("added", "<u4"),  # the ID of the scan that first found the message
+    ("removal", "<u4"),  # a number in the list of removals, counted from 1. 0 if the message is still there
+    ("origin", "<i8"),  # an archived message's ID, or a queued message's delivery count. -1 if there is none
+]
+RECORD: Final = np.dtype(COLUMNS)
 
 
 class RemovalKind(StrEnum):
@@ -58,3 +58,11 @@ class Segment(msgspec.Struct, frozen=True, array_like=True):
     number: int
     count: int
     is_analyzed: bool = False
+
+
+def iter_spans(segments: Iterable[Segment]) -> Iterator[tuple[Segment, slice]]:
+    """Yield each segment with its rows."""
+    start = 0
+    for segment in segments:
+        yield segment, slice(start, start + segment.count)
+        start += segment.count

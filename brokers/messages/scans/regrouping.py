@@ -9,7 +9,7 @@ from django.db.models import Q
 
 from brokers.messages.content import ContentReader
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
-from brokers.messages.scans.store import StoredMessage
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 
 class Regrouping:
@@ -24,11 +24,11 @@ class Regrouping:
         }
         self._former_keys: dict[str, set[str]] = {}
 
-    def add_message(self, message: StoredMessage, key: str, failed_s: int | None, last_key: str) -> None:
+    def add_message(self, message: RawMessage, key: str, failed_s: int | None, last_key: str) -> None:
         """Record which group a message was in before it got `key`. `last_key` is empty for a newly stored message."""
         if not self._with_history or last_key == key or (not last_key and key in self._known):
             return
-        for former in {last_key} if last_key else self._reader.read(message.raw).list_former_group_keys():
+        for former in {last_key} if last_key else self._reader.read(message).list_former_group_keys():
             group = self._with_history.get(former)
             # A later failure was never in that group, and may be a new problem that must not start out silenced.
             if group is not None and (last_key or (failed_s or 0) * 1000 <= group.read_ms):

@@ -1,4 +1,4 @@
-"""Updates a scan when Warren removes some of its messages from the queue or the archive.
+"""Updates a scan when Warren removes some of its messages from the queue.
 
 Removals are detected from the replay logs and the archive, which cover the UI, the API and the CLI alike.
 """
@@ -13,12 +13,12 @@ from typing import Final
 
 import numpy as np
 from django.db import transaction
-from django.db.models import Count, Max, Q, QuerySet, Sum
+from django.db.models import Count, Max, Q, QuerySet
 from numpy.typing import NDArray
 
 from brokers import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive_storage import compute_rescue_digest, get_stored_messages
+from brokers.messages.archive_storage import compute_rescue_digest
 from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -31,12 +31,6 @@ from brokers.messages.scans.store import ScanUnavailableError, encrypt_value
 
 _MAX_FAILURE_POINTS: Final = 240
 _KINDS_BY_TARGET: Final = {"inbox": RemovalKind.ARCHIVED, "nowhere": RemovalKind.DELETED}
-_KINDS_BY_PLACE: Final[dict[str, RemovalKind]] = {
-    Place.REPLAYED: RemovalKind.REPLAYED,
-    Place.DISCARDED: RemovalKind.DELETED,
-    Place.PUT_BACK: RemovalKind.PUT_BACK,
-}
-_IDS_PER_QUERY: Final = 900
 
 
 def exclude_removed_messages_from_scan(scan: Scan) -> None:
@@ -47,7 +41,7 @@ def exclude_removed_messages_from_scan(scan: Scan) -> None:
     index, groups = load_index(scan, with_recent_removals=False), list(scan.groups.all())
     group_ids = {group.number: group.group_id for group in groups}
     events: list[GroupEvent] = []
-    for removal, rows in (_iter_archive_removals if scan.is_archive else _iter_queue_removals)(scan, index):
+    for removal, rows in _iter_queue_removals(scan, index):
         index.removals.append(removal)
         index.records["removal"][rows] = len(index.removals)
         if removal.kind in GroupEvent.Kind.values:
@@ -75,15 +69,6 @@ def close_removal_events(scan: Scan, read_ms: int) -> None:
     events.update(scan_number=read_ms)
 
 
-def get_messages_in_archive(scan: Scan) -> QuerySet[ArchivedMessage]:
-    return get_stored_messages().filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
-
-
-def list_archive_ids(scan: Scan) -> NDArray[np.int64]:
-    """Return the IDs of the queue's archived messages, oldest first."""
-    return np.sort(np.fromiter(get_messages_in_archive(scan).values_list("pk", flat=True).iterator(), np.int64))
-
-
 def get_last_replay_ms(scan: Scan) -> int:
     """Return when the scanned queue was last replayed, in Unix milliseconds.
 
@@ -107,31 +92,10 @@ def _get_archived_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
 
 def _compute_removals_fingerprint(scan: Scan) -> str:
     """Return a hash that changes whenever Warren may have removed some of a scan's messages."""
-    if scan.is_archive:
-        left = _get_archived_messages(scan).filter(place__in=list(_KINDS_BY_PLACE))
-        state = left.aggregate(Count("pk"), Sum("pk"))
-    else:
-        batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
-        state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
-        state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
+    batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
+    state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
+    state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
     return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
-
-
-def _iter_archive_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:
-    ids = index.records["origin"]
-    missing = np.flatnonzero(index.remaining_mask & ~np.isin(ids, list_archive_ids(scan)))
-    batches: dict[object, tuple[Removal, list[int]]] = {}
-    now_ms = clock.now_ms()
-    for start in range(0, len(missing), _IDS_PER_QUERY):
-        rows = missing[start : start + _IDS_PER_QUERY]
-        left = ArchivedMessage.objects.filter(pk__in=ids[rows].tolist())
-        found = {row[0]: row[1:] for row in left.values_list("pk", "place", "left_ms", "left_by", "job_id")}
-        for row in rows.tolist():
-            place, at_ms, by_whom, job_id = found.get(ids[row], ("", None, None, None))
-            job_id = job_id if place == Place.REPLAYED else None
-            removal = Removal(_KINDS_BY_PLACE.get(place, RemovalKind.GONE), at_ms or now_ms, by_whom or "", job_id)
-            batches.setdefault((place, job_id or removal.at_ms // 60_000, by_whom), (removal, []))[1].append(row)
-    return iter(batches.values())
 
 
 def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:
@@ -191,8 +155,7 @@ def _build_removal_events(
             count=len(times),
             job_id=removal.job_id,
             scan_number=scan.pk,
-            # The event that archived the messages already has their failure times.
-            failures=[] if scan.is_archive else _build_time_histogram(times[times > 0]),
+            failures=_build_time_histogram(times[times > 0]),
         )
 
 

@@ -6,6 +6,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import lru_cache
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -14,14 +15,17 @@ from django.db.models import Max
 from brokers.batch_delete import delete_in_batches
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages.models import Scan, ScanChunk
+from brokers.messages.scans.archive_index.reading import iter_archived_messages
 from brokers.messages.scans.index import ScanIndex, load_index
 from brokers.messages.scans.records import Segment
 from brokers.messages.scans.store import StoredMessage, read_chunk, write_chunk
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 # Opening a message decrypts its whole segment, so segments are small.
 SEGMENT_MESSAGES: Final = 250
 SEGMENT_BYTES: Final = 1 << 20
 ANALYSIS_KINDS: Final = (ScanChunk.Kind.SEARCH_TEXT, ScanChunk.Kind.WORDS, ScanChunk.Kind.VALUES)
+NO_CONTENT: Final = RawMessage(b"", b"")
 _CACHED_SEGMENTS: Final = 8
 
 
@@ -57,6 +61,9 @@ class SegmentWriter:
 
 def iter_messages(scan: Scan, index: ScanIndex, rows: Iterable[int]) -> Iterator[StoredMessage]:
     """Yield the messages in these rows. Raises ScanUnavailableError."""
+    if scan.is_archive:
+        yield from _iter_from_archive(index, rows)
+        return
     starts = [span.start for _, span in index.list_segments()]
     positions, origins = index.records["position"], index.records["origin"]
 
@@ -67,8 +74,20 @@ def iter_messages(scan: Scan, index: ScanIndex, rows: Iterable[int]) -> Iterator
     for row in map(int, rows):
         place = bisect_right(starts, row) - 1
         message = msgspec.msgpack.decode(load_segment(place)[row - starts[place]], type=StoredMessage)
-        count = message.delivery_count if scan.is_archive or origins[row] < 0 else int(origins[row])
+        count = message.delivery_count if origins[row] < 0 else int(origins[row])
         yield msgspec.structs.replace(message, position=int(positions[row]), delivery_count=count)
+
+
+def _iter_from_archive(index: ScanIndex, rows: Iterable[int]) -> Iterator[StoredMessage]:
+    remaining = iter(rows)
+    while batch := list(islice(remaining, 2 * SEGMENT_MESSAGES)):
+        records = index.records[["origin", "position", "digest", "size"]][batch]
+        loaded = iter_archived_messages(records["origin"].tolist())
+        for (pk, position, digest, size), found in zip(records.tolist(), loaded, strict=True):
+            if found is None:
+                yield StoredMessage(position, digest.hex(), NO_CONTENT, size, None, pk, has_content=False)
+            else:
+                yield StoredMessage(position, digest.hex(), found.raw, size, found.delivery_count, pk)
 
 
 def iter_scanned_messages(scan: Scan) -> Iterator[StoredMessage]:
@@ -80,7 +99,8 @@ def iter_scanned_messages(scan: Scan) -> Iterator[StoredMessage]:
 def find_message(scan: Scan, digest: str) -> StoredMessage | None:
     """Return the first message with this hexadecimal digest that the last read found."""
     index = load_index(scan, with_recent_removals=False)
-    return next(iter_messages(scan, index, index.list_rows(index.build_mask_for_digests([digest]))), None)
+    found = iter_messages(scan, index, index.list_rows(index.build_mask_for_digests([digest])))
+    return next((message for message in found if message.has_content), None)
 
 
 def delete_unused_segments(scan: Scan, used: Iterable[Segment]) -> None:

@@ -71,7 +71,7 @@ class SelectedMessages:
 
     @property
     def scanned_ms(self) -> int:
-        return self.index.reads[self.scan_id]
+        return self.index.find_read_ms(self.scan_id) or 0
 
     @property
     def digests(self) -> list[bytes]:
@@ -146,7 +146,7 @@ def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None
 
 
 def _require_same_meaning(index: ScanIndex, selection: Selection, scan_id: int) -> None:
-    if scan_id not in index.reads:
+    if index.find_read_ms(scan_id) is None:
         raise ScanUnavailableError
     if any(index.regrouped.get(key, 0) > scan_id for key in (*selection.groups, *selection.variants)):
         raise ScanUnavailableError("A newer scan has regrouped these messages. Select them again.")

@@ -1,15 +1,11 @@
-"""Reads a queue or its archived messages into the draft of a scan."""
+"""Reads a queue into the draft of a scan."""
 
 from __future__ import annotations
-
-from typing import Final
 
 import numpy as np
 
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.archive_storage import iter_message_batches
-from brokers.messages.export import to_peeked_message
 from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.models import Scan
 from brokers.messages.peeking import PeekedMessage, PeekReport
@@ -18,9 +14,6 @@ from brokers.messages.scans.draft import Draft, DraftBuilder, Read
 from brokers.messages.scans.index import DigestMatcher
 from brokers.messages.scans.queue_read import read_queue
 from brokers.messages.scans.records import RemovalKind
-from brokers.messages.scans.removals import list_archive_ids
-
-_BATCH: Final = 500
 
 
 def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
@@ -54,23 +47,6 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
     depth = None if report.facts.ready is None else max(0, report.facts.ready - report.archived)
     reason = _explain_why_scan_is_incomplete(report, running.params["limit"], is_full=is_full)
     return builder.build(Read(read_ms or clock.now_ms(), running.job.by_whom, count, depth, reason, report.archived))
-
-
-def draft_archive_scan(scan: Scan, running: RunningJob) -> Draft:
-    builder = DraftBuilder(scan, running)
-    ids, read_ms, known = list_archive_ids(scan), clock.now_ms(), builder.index.records["origin"].copy()
-    rows = np.flatnonzero(np.isin(known, ids))
-    builder.keep(rows, ids.searchsorted(known[rows]) + 1)
-    count = len(rows)
-    for batch in iter_message_batches(ids[~np.isin(ids, known)].tolist(), _BATCH):
-        running.raise_if_stop_requested()
-        for row in batch:
-            position, digest = int(ids.searchsorted(row.pk)) + 1, bytes(row.digest).hex()
-            raw = to_peeked_message(position, row).raw
-            builder.add(store.StoredMessage(position, digest, raw, row.size, row.delivery_count, row.pk))
-        count += len(batch)
-        running.save_progress(counts={"read": count})
-    return builder.build(Read(read_ms, "", count, count))
 
 
 def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: bool) -> str:

@@ -9,14 +9,14 @@ from typing import Final, ParamSpec, TypeVar
 
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from django.db.models import QuerySet, Sum
+from django.db.models import Q, QuerySet, Sum
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import MessagesError
-from brokers.messages.models import Scan, ScanChunk
+from brokers.messages.models import NEVER_MS, Scan, ScanChunk
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 
@@ -50,6 +50,8 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
     size: int
     delivery_count: int | None = None
     archive_id: int | None = None
+    # False if the message was erased or has left the archive. `raw` is then empty.
+    has_content: bool = True
 
     @property
     def is_body_truncated(self) -> bool:
@@ -70,7 +72,7 @@ def retry_if_rescanned(function: Callable[P, T]) -> Callable[P, T]:
     return wrapper
 
 
-def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str, *, is_archive: bool = False) -> Scan:
+def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
     """Create an empty scan with its own encryption key."""
     sealed_key = create_sealed_key()
     return Scan.objects.create(
@@ -78,7 +80,6 @@ def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str, *, is_arch
         vhost=vhost,
         queue=queue,
         by_whom=by_whom,
-        is_archive=is_archive,
         sealed_key=sealed_key,
         expires_ms=clock.now_ms() + KEPT_MS,
     )
@@ -86,7 +87,8 @@ def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str, *, is_arch
 
 def get_usable_scans() -> QuerySet[Scan]:
     """Return the scans that are complete and have not expired. A queue and its archive have at most one each."""
-    return Scan.objects.filter(is_ready=True, expires_ms__gt=clock.now_ms())
+    of_queues = Q(is_archive=False, is_ready=True, expires_ms__gt=clock.now_ms())
+    return Scan.objects.filter(of_queues | Q(expires_ms=NEVER_MS, revision__gt=0))
 
 
 def find_latest_scan(broker_id: int, vhost: str, queue: str, *, is_archive: bool = False) -> Scan | None:

@@ -89,7 +89,9 @@ class Stories:
         """Yield each step that has a successor, with that successor. A story's links come oldest first."""
         content = self._get_column("content")
         places = _find_among(content, content[self._get_column("removal") > 0])
-        places = places[np.lexsort((self._get_column("added")[places], content[places]))]
+        pairs = zip(self._matches, self._related, strict=True)
+        added = np.concatenate([one.index.get_added_times(rows) for one, rows in pairs])
+        places = places[np.lexsort((added[places], content[places]))]
         jobs = Job.objects.filter(pk__in={removal.job_id for one in self._matches for removal in one.index.removals})
         tokens = dict(jobs.values_list("pk", KT("params__token")))
         for _, found in groupby(places, content.__getitem__):

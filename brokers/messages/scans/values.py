@@ -132,6 +132,12 @@ def iter_fields(scan: Scan, index: ScanIndex, among: Mask) -> Iterator[tuple[sli
     return zip((rows for _, rows in segments), chunks, strict=True)
 
 
+def load_row_fields(scan: Scan, index: ScanIndex, row: int) -> dict[str, str]:
+    segment, rows = next((segment, rows) for segment, rows in index.list_segments() if row < rows.stop)
+    columns = read_chunk(scan, ScanChunk.Kind.VALUES, dict[str, dict[int, str]], segment.number)
+    return {name: column[row - rows.start] for name, column in columns.items() if row - rows.start in column}
+
+
 def iter_values(scan: Scan, index: ScanIndex, name: str, among: Mask) -> Iterator[tuple[slice, list[str]]]:
     """Yield one field's value in each row, in a form that survives an HTML form. A missing value is empty."""
     for rows, fields in iter_fields(scan, index, among):

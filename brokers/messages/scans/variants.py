@@ -21,13 +21,16 @@ from brokers.messages.scans.index import Mask, ScanIndex
 _WORD: Final = re.compile(r"""("[^"]*"|(?<!\w)'[^']*'|\w+(?:[.@+-]\w+)*)""")
 _ANY: Final = "…"
 OTHER_VARIANTS: Final = "Other variants"
-_MAX_VARIANTS: Final = 255
+MAX_VARIANTS: Final = 255
 # The most combinations of words that are told apart in messages of one length.
 _MAX_COMBINATIONS: Final = 100
 _FEW: Final = 5
 # Among many values, one is still shown if it has this share of the messages.
 _COMMON_SHARE: Final = 0.05
 _MAX_SHAPES: Final = 2000
+
+# By the number of words in a message and then by place, the only words that are shown there.
+HiddenWords = dict[int, dict[int, set[str]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +54,9 @@ class _Shape:
             if len(self.words[place]) > 2 * _MAX_COMBINATIONS:
                 self.words[place] = Counter(dict(self.words[place].most_common(_MAX_COMBINATIONS + 1)))
 
-    def choose_hidden_places(self) -> dict[int, Container[str]]:
+    def choose_hidden_places(self) -> dict[int, set[str]]:
         """Return the places whose words are hidden, each with its exceptions."""
-        hidden: dict[int, Container[str]] = {}
+        hidden: dict[int, set[str]] = {}
         combinations = 1
         for place, words in sorted(enumerate(self.words), key=lambda pair: len(pair[1])):
             is_id = len(words) > max(_FEW, self.count / 2) and any(map(str.isdigit, "".join(words)))
@@ -69,7 +72,7 @@ class VariantFinder:
 
     def __init__(self, group_count: int) -> None:
         self._shapes: dict[tuple[int, int], _Shape] = {}
-        self._hidden: dict[tuple[int, int], dict[int, Container[str]]] = {}
+        self._hidden: dict[int, HiddenWords] = {}
         self._numbers: list[dict[str, int]] = [{} for _ in range(group_count)]
 
     @property
@@ -87,21 +90,35 @@ class VariantFinder:
             if key in self._shapes:
                 self._shapes[key].add(messages)
 
+    def choose_hidden_words(self) -> dict[int, HiddenWords]:
+        """Return the words to hide, by group number."""
+        hidden: dict[int, HiddenWords] = {}
+        for (group, length), shape in self._shapes.items():
+            if places := shape.choose_hidden_places():
+                hidden.setdefault(group, {})[length] = places
+        return hidden
+
     def assign(self, errors: Sequence[tuple[int, str]]) -> list[int]:
         """Return each message's number in its group's list of variants."""
         if not self._hidden:
-            self._hidden = {key: shape.choose_hidden_places() for key, shape in self._shapes.items()}
+            self._hidden = self.choose_hidden_words()
         numbers = {error: self._find_number(*error) for error in dict.fromkeys(errors)}
         return [numbers[error] for error in errors]
 
     def _find_number(self, group: int, text: str) -> int:
-        parts, numbers = _WORD.split(text), self._numbers[group]
-        for place, shown in self._hidden.get((group, len(parts) // 2), {}).items():
-            if parts[2 * place + 1] not in shown:
-                parts[2 * place + 1] = _ANY
-        variant = "".join(parts)
-        has_room = variant in numbers or len(numbers) < _MAX_VARIANTS
+        numbers = self._numbers[group]
+        variant = hide_words(text, self._hidden.get(group, {}))
+        has_room = variant in numbers or len(numbers) < MAX_VARIANTS
         return numbers.setdefault(variant if has_room else OTHER_VARIANTS, len(numbers))
+
+
+def hide_words(text: str, hidden: HiddenWords) -> str:
+    """Return the variant of an exception message."""
+    parts = _WORD.split(text)
+    for place, shown in hidden.get(len(parts) // 2, {}).items():
+        if parts[2 * place + 1] not in shown:
+            parts[2 * place + 1] = _ANY
+    return "".join(parts)
 
 
 def count_variants(index: ScanIndex, mask: Mask) -> list[Variant]:
@@ -110,34 +127,34 @@ def count_variants(index: ScanIndex, mask: Mask) -> list[Variant]:
     counts: Counter[str] = Counter()
     for code, count in zip(*np.unique(codes, return_counts=True), strict=True):
         counts[index.variants[code >> 8][code & 0xFF]] += int(count)
-    return [Variant(_compute_key(text), text, count) for text, count in counts.most_common()]
+    return [Variant(compute_variant_key(text), text, count) for text, count in counts.most_common()]
 
 
 def build_mask_for_variants(index: ScanIndex, keys: Container[str]) -> Mask:
-    is_wanted = np.zeros((len(index.variants), _MAX_VARIANTS + 1), np.bool_)
+    is_wanted = np.zeros((len(index.variants), MAX_VARIANTS + 1), np.bool_)
     for group, texts in enumerate(index.variants):
-        is_wanted[group, : len(texts)] = [_compute_key(text) in keys for text in texts]
+        is_wanted[group, : len(texts)] = [compute_variant_key(text) in keys for text in texts]
     mask: Mask = is_wanted[index.records["group"], index.records["variant"]]
     return mask
 
 
 def list_variant_keys(index: ScanIndex, mask: Mask) -> NDArray[np.object_]:
     """Return the variant key of each selected row."""
-    keys = np.full((len(index.variants), _MAX_VARIANTS + 1), "", np.object_)
+    keys = np.full((len(index.variants), MAX_VARIANTS + 1), "", np.object_)
     for group, texts in enumerate(index.variants):
-        keys[group, : len(texts)] = list(map(_compute_key, texts))
+        keys[group, : len(texts)] = list(map(compute_variant_key, texts))
     found: NDArray[np.object_] = keys[index.records["group"][mask], index.records["variant"][mask]]
     return found
 
 
-def find_shared_text(variants: Sequence[Variant]) -> str:
+def find_shared_text(variants: Iterable[str]) -> str:
     """Return the text that is true of all variants, with `…` where they differ."""
-    split = [_WORD.split(variant.text) for variant in variants]
+    split = [_WORD.split(variant) for variant in variants]
     shared = [parts[0] if len(set(parts)) == 1 else _ANY for parts in zip(*split, strict=False)]
     if len(set(map(len, split))) > 1:
         shared = [*shared[: shared.index(_ANY) if _ANY in shared else None], _ANY]
     return "".join(shared)
 
 
-def _compute_key(text: str) -> str:
+def compute_variant_key(text: str) -> str:
     return blake2b(text.encode(), digest_size=8).hexdigest()

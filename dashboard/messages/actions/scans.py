@@ -11,36 +11,36 @@ from contextlib import AbstractContextManager, suppress
 from django.db import transaction
 
 from brokers import clock
-from brokers.jobs.models import LIVE, Job
+from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
 from brokers.messages.scans import job as scanning
+from brokers.messages.scans.archive import find_archive, update_archive_scan
+from brokers.messages.scans.archive_index.changes import mark_archive_changed
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction, act
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 
 
-def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int, *, is_archive: bool = False) -> Job:
-    """Start a job that scans a queue's messages, and return it. If such a job is already running, return that one."""
+def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int, *, is_archive: bool = False) -> None:
+    """Start a job that scans a queue, unless one is running. An archive's scan is compared with the archive instead."""
     with _begin_audited_scan_action(actor, "scan", broker, vhost, queue, messages=limit) as done:
+        if is_archive:
+            mark_archive_changed(broker.pk, vhost, queue)
+            update_archive_scan(find_archive(broker.pk, vhost, queue))
+            return
         try:
             with transaction.atomic():
-                if is_archive:
-                    job = scanning.start_archive_scan(broker, vhost, queue, actor.who)
-                else:
-                    job = scanning.start_scan(broker, vhost, queue, limit, actor.who)
-                done.hand_over_to_background_job(job)
-        except BusyError as busy:
+                done.hand_over_to_background_job(scanning.start_scan(broker, vhost, queue, limit, actor.who))
+        except BusyError:
             done.detail = "A scan of this queue was already in progress."
-            return busy.job
-    return job
 
 
 def cancel_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:
-    """Stop a scan that is in progress. The previous scan stays available."""
+    """Stop a scan that is in progress. The previous scan stays available. An archive has no scan job to stop."""
     with _begin_audited_scan_action(actor, "cancel_scan", broker, vhost, queue):
-        for job in scanning.get_scan_jobs(broker.pk, vhost, queue, is_archive=is_archive).filter(state__in=LIVE):
+        for job in () if is_archive else scanning.get_scan_jobs(broker.pk, vhost, queue).filter(state__in=LIVE):
             with suppress(JobEndedError):
                 cancel_job(job.pk)
 
@@ -54,7 +54,9 @@ def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
     """Record in the audit log that a user viewed a scan's messages. Repeat views by the same user aren't recorded."""
     if actor.who == scan.by_whom:
         return
-    since = dt.datetime.fromtimestamp((scan.scanned_ms or 0) / 1000, dt.UTC)
+    # An archive's scan changes with each arrival, so a view of it is recorded once an hour.
+    since_ms = clock.now_ms() - clock.HOUR_MS if scan.is_archive else scan.scanned_ms or 0
+    since = dt.datetime.fromtimestamp(since_ms / 1000, dt.UTC)
     views = AuditEntry.objects.filter(who=actor.who, action="letters.view_scan", at__gte=since)
     if not views.filter(intent__scan=scan.pk, outcome=ActionOutcome.DONE).exists():
         with _begin_audited_scan_action(actor, "view_scan", scan.broker, scan.vhost, scan.queue, scan=scan.pk):
@@ -67,7 +69,10 @@ def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_arc
     The queue itself and the history of its failures are not affected.
     """
     with _begin_audited_scan_action(actor, "discard_scan", broker, vhost, queue):
-        scanning.discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive, is_ready=True))
+        scans = broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive)
+        scanning.discard_scans(scans if is_archive else scans.filter(is_ready=True))
+        if is_archive and find_archive(broker.pk, vhost, queue).size:
+            mark_archive_changed(broker.pk, vhost, queue)
 
 
 def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:

@@ -31,7 +31,7 @@ class StoredScan(Schema):
 
     id: int
     scanned_at: Moment
-    expires_at: Moment
+    expires_at: Moment = Field(description="In the year 9999 for an archive, whose scan doesn't expire.")
     scanned_by: str
     messages: int = Field(description="How many messages the scan stored.")
     remaining: int = Field(description="How many of these messages Warren has not replayed, archived or deleted since.")
@@ -84,7 +84,10 @@ class FailureGroupItem(Schema):
     owner: str | None = Field(description="The name of the owning team.")
     count: int = Field(description="Scanned messages that Warren has not replayed, archived or deleted since.")
     came_back: int = Field(description="How many of these messages failed again after a replay.")
-    growth: int = Field(description="How many of the group's messages are new since the previous scan.")
+    growth: int = Field(
+        description="How many of the group's messages are new since the previous scan. For collected messages, "
+        "how many arrived in the last 15 minutes."
+    )
     first_failure_at: Moment | None
     last_failure_at: Moment | None
     silenced: bool

@@ -111,7 +111,7 @@ class QueueCoverage:
 
     @property
     def progress(self) -> ScanProgress | None:
-        job = get_scan_jobs(self.broker.id, self.vhost, self.name, is_archive=self.is_archive).first()
+        job = None if self.is_archive else get_scan_jobs(self.broker.id, self.vhost, self.name).first()
         return get_scan_progress(job) if job and job.is_live and not job.is_automatic else None
 
 

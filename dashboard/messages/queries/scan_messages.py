@@ -143,6 +143,8 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
         note = row.note
     view = build_message_view(message.position, content, message.digest, end, archive_id=message.archive_id, note=note)
     view = replace(view, died=parse_header_timestamp(read_failure_time(message.raw.properties, message.raw.body)))
+    if not message.has_content:
+        return replace(view, note="This message is no longer in the archive.", download="")
     if not message.is_body_truncated:
         return view
     if not scan.is_archive:

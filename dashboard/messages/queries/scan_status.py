@@ -11,7 +11,7 @@ from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.models import Scan
-from brokers.messages.scans.archive import list_archives, update_archive_scan
+from brokers.messages.scans.archive import find_archive, is_outdated, update_archive_scan
 from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
 from brokers.registry.models import Broker
@@ -27,14 +27,15 @@ _SHOW_FAILURE_MS: Final = HOUR_MS
 class ScanProgress:
     """The progress of an unfinished queue scan. `percent` is None until the number of messages is known."""
 
-    job: Job
+    # None for an archive.
+    job: Job | None
     text: str
     percent: int | None = None
 
     @property
     def can_cancel(self) -> bool:
         """New masking settings must be applied before the scan can be shown."""
-        return "scan" not in self.job.params
+        return self.job is not None and "scan" not in self.job.params
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,26 +86,40 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
     Raises RefusedError if the user lacks the peek permission.
     """
     require_permission(rights, Permission.PEEK, broker, vhost)
-    if is_archive and vhost and queue:
-        for archive in list_archives(broker.pk, vhost, queue):
-            update_archive_scan(archive)
+    if is_archive:
+        return _get_archive_status(broker, vhost, queue)
     # The job is read first. If it ends in between, the page polls once more instead of showing the old scan as final.
-    jobs = get_scan_jobs(broker.pk, vhost, queue, is_archive=is_archive)
-    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive), ""
+    jobs = get_scan_jobs(broker.pk, vhost, queue)
+    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue), ""
     try:
         scan = scan and refresh_scan(scan)
     except ScanOutdatedError:
-        return ScanStatus(progress=get_scan_progress(jobs[0]), is_archive=is_archive)
+        return ScanStatus(progress=get_scan_progress(jobs[0]))
     except ScanUnavailableError as unavailable:
         scan, error = None, unavailable.detail
     if job is not None and job.is_automatic and (scan or not job.is_live):
         # Its end would reload the page under the user, and the page reports its errors elsewhere.
         job = None
     if job is not None and job.is_live:
-        return ScanStatus(scan, get_scan_progress(job), is_archive=is_archive)
+        return ScanStatus(scan, get_scan_progress(job))
     if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
         error = describe_scan_failure(rights, broker, job)
-    return ScanStatus(scan, error=error, is_archive=is_archive)
+    return ScanStatus(scan, error=error)
+
+
+def _get_archive_status(broker: Broker, vhost: str, queue: str) -> ScanStatus:
+    archive = find_archive(broker.pk, vhost, queue)
+    if not archive.size and find_latest_scan(broker.pk, vhost, queue, is_archive=True) is None:
+        return ScanStatus(is_archive=True)
+    is_current = update_archive_scan(archive)
+    scan = find_latest_scan(broker.pk, vhost, queue, is_archive=True)
+    if scan is not None and is_outdated(scan):
+        return ScanStatus(progress=ScanProgress(None, "Applying new masking or decoding settings…"), is_archive=True)
+    indexed = scan.count if scan else 0
+    if is_current or indexed >= archive.size:
+        return ScanStatus(scan, is_archive=True)
+    text = f"Indexing the archive: {indexed:,} of {archive.size:,}"
+    return ScanStatus(scan, ScanProgress(None, text, 100 * indexed // archive.size), is_archive=True)
 
 
 def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
@@ -137,6 +152,5 @@ def get_scan_progress(job: Job) -> ScanProgress:
     if is_update:
         return ScanProgress(job, "Applying new masking or decoding settings…")
     if counts.get("read"):
-        source = "archive" if "archive" in job.params else "queue"
-        return ScanProgress(job, f"Reading the {source}: {counts['read']:,} messages so far")
+        return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
     return ScanProgress(job, "Starting the scan…")

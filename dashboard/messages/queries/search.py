@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final
@@ -14,17 +14,18 @@ import numpy as np
 from brokers.jobs.models import Job
 from brokers.messages.bodies import format_body
 from brokers.messages.content import Content, load_content_reader
+from brokers.messages.groups.grouping import build_failure_group
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.replay_outcome import get_replay_result
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from brokers.messages.scans.extract import summarize_group
+from brokers.messages.scans.extract import ERROR, summarize_group
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.query import match_query
 from brokers.messages.scans.records import RemovalKind
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.stories import Matches, Step, Stories
-from brokers.messages.scans.values import split_words
+from brokers.messages.scans.values import load_row_fields, split_words
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.text.queue_links import get_failure_group_url
@@ -89,6 +90,13 @@ class SearchResult:
         return get_scan_url(self.scan)
 
 
+@dataclass(frozen=True, slots=True)
+class _ShownText:
+    failure: str
+    message_id: str
+    preview: str
+
+
 class Search:
     """The messages that match a search, newest failure first. Slice it to get results. Raises ScanUnavailableError."""
 
@@ -135,25 +143,28 @@ class Search:
         last, reader, story = steps[-1], load_content_reader(steps[0].scan.queue), list[StoryEvent]()
         for step in steps:
             message = next(iter_messages(step.scan, step.index, [step.row]))
-            content = reader.read(message.raw)
-            story += _describe_step(step, content, message.archive_id, story[-1].kind if story else "")
+            shown = (
+                _read_content(reader.read(message.raw), self.query)
+                if message.has_content
+                else _read_fields(step, self.query)
+            )
+            story += _describe_step(step, shown.failure, message.archive_id, story[-1].kind if story else "")
         url = "" if last.removal else get_scan_messages_url(last.scan, Selection(digests=(message.digest,)))
         state = last.removal.kind.value if last.removal else "archived" if last.scan.is_archive else "queued"
-        preview = _build_preview(content, self.query)
-        return SearchResult(last.scan, state, message.digest, last.group_key, _read_id(content), preview, story, url)
+        return SearchResult(
+            last.scan, state, message.digest, last.group_key, shown.message_id, shown.preview, story, url
+        )
 
 
-def _describe_step(step: Step, content: Content, archive_id: int | None, before: str) -> Iterator[StoryEvent]:
+def _describe_step(step: Step, failure: str, archive_id: int | None, before: str) -> Iterator[StoryEvent]:
     scan = step.scan
     replays = Job.objects.filter(kind=REPLAY, broker_id=scan.broker_id, params__vhost=scan.vhost)
     if not before and step.replay_token.isalnum() and (job := replays.filter(params__token=step.replay_token).first()):
         yield StoryEvent(RemovalKind.REPLAYED, job.created_ms, job.by_whom, job_id=job.pk)
     if before in {"", RemovalKind.REPLAYED}:
-        summary = summarize_group(content)
-        text = ": ".join(filter(None, (summary.name, summary.message))) if summary.exception else summary.message
         url = get_failure_group_url(scan.broker_id, scan.vhost, scan.queue, step.group_key, is_archive=scan.is_archive)
         kind = "failed_again" if step.replay_token else "failed"
-        yield StoryEvent(kind, step.failed_s * 1000 or None, text=text or summary.name, url=url)
+        yield StoryEvent(kind, step.failed_s * 1000 or None, text=failure, url=url)
     if archive_id and before != RemovalKind.ARCHIVED:
         for at_ms, by_whom in ArchivedMessage.objects.filter(pk=archive_id).values_list("archived_ms", "archived_by"):
             yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
@@ -164,12 +175,29 @@ def _describe_step(step: Step, content: Content, archive_id: int | None, before:
         yield StoryEvent(removal.kind, removal.at_ms, removal.by_whom, text, removal.job_id)
 
 
-def _build_preview(content: Content, query: str) -> str:
+def _read_content(content: Content, query: str) -> _ShownText:
+    summary = summarize_group(content)
+    text = ": ".join(filter(None, (summary.name, summary.message))) if summary.exception else summary.message
+    preview = _build_preview(content.iter_body_fields(), query) or " ".join(format_body(content.body, 160)[0].split())
+    return _ShownText(text or summary.name, _read_id(content), preview)
+
+
+def _read_fields(step: Step, query: str) -> _ShownText:
+    """Describe a message that Warren no longer has. An erased message doesn't have fields either."""
+    fields = load_row_fields(step.scan, step.index, step.row)
+    group = build_failure_group(
+        "", fields.get("reason", ""), "", fields.get("exception", ""), fields.get(ERROR, ""), ()
+    )
+    body = ((name.removeprefix("body."), value) for name, value in fields.items() if name.startswith("body."))
+    return _ShownText(group.title if fields else "", fields.get("property.message_id", ""), _build_preview(body, query))
+
+
+def _build_preview(body: Iterable[tuple[str, str]], query: str) -> str:
     """Return a few body fields, starting with those that match."""
     words = [word.decode() for word in split_words(query.casefold())]
-    fields = [f"{name[:60]} {value[:60]}" for name, value in islice(content.iter_body_fields(), _COMPARED_FIELDS)]
+    fields = [f"{name[:60]} {value[:60]}" for name, value in islice(body, _COMPARED_FIELDS)]
     fields.sort(key=lambda field: -sum(word in field.casefold() for word in words))
-    return " · ".join(fields[:_PREVIEW_FIELDS]) or " ".join(format_body(content.body, 160)[0].split())
+    return " · ".join(fields[:_PREVIEW_FIELDS])
 
 
 def _read_id(content: Content) -> str:

@@ -216,10 +216,14 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the progress of a queue's scan for htmx, or reload the page if the scan has ended."""
     broker, vhost, name = _get_place(request, broker_id)
-    job = get_scan_jobs(broker.pk, vhost, name, is_archive=is_archive_requested(request.GET)).first()
-    if job is None or not job.is_live:
+    if is_archive_requested(request.GET):
+        progress = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=True).progress
+    else:
+        job = get_scan_jobs(broker.pk, vhost, name).first()
+        progress = get_scan_progress(job) if job and job.is_live else None
+    if progress is None:
         return HttpResponseClientRefresh()
-    return render(request, "messages/scan_progress_text.html", {"progress": get_scan_progress(job)})
+    return render(request, "messages/scan_progress_text.html", {"progress": progress})
 
 
 @require_http_methods(["GET", "POST"])

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 
-from django.db.models import Q
+from django.db.models import Exists, OuterRef, Q
 
 from brokers.alerts.failure_text import format_exception
+from brokers.auto_scans.collected import get_collected_queues
 from brokers.health.details import decode_object_detail
 from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.incidents.queue_incidents import is_failing_work
@@ -42,7 +43,8 @@ class Failure:
 
     @property
     def url(self) -> str:
-        return get_failure_group_url(self.scan.broker_id, self.scan.vhost, self.scan.queue, self.key)
+        scan = self.scan
+        return get_failure_group_url(scan.broker_id, scan.vhost, scan.queue, self.key, is_archive=scan.is_archive)
 
 
 class FailureReader:
@@ -61,7 +63,9 @@ class FailureReader:
         includes_known = may_peek and any(map(is_failing_work, problems))
         if first.status is ProblemStatus.RESOLVED or not (new_ids or includes_known):
             return ()
-        scans = get_usable_scans().filter(broker_id=first.fault.broker_id, vhost=first.fault.vhost, is_archive=False)
+        place = {"broker_id": first.fault.broker_id, "vhost": first.fault.vhost}
+        is_collected = Exists(get_collected_queues().filter(**place, queue=OuterRef("queue")))
+        scans = get_usable_scans().filter(**place, is_archive=is_collected)
         rows = ScanGroup.objects.filter(scan__in=scans, count__gt=0).select_related("scan", "group")
         rows = rows.order_by("-count", "pk")
         start_ms = since_ms - _LEAD_MS

@@ -18,7 +18,7 @@ from brokers.messages.scans.selection import Selection, select_messages
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages import replay, run_job_inline
 from tests.support.pages import Page
-from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
 
 pytestmark = pytest.mark.gate
 
@@ -94,15 +94,13 @@ def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, mon
     assert scan_queue(here, vhost).count == 10
 
 
-def test_large_archive_is_scanned_by_a_job_that_stays_canceled(here, vhost, shop, admin, monkeypatch):
+def test_large_archive_is_indexed_in_the_background(here, vhost, shop, admin, monkeypatch):
     monkeypatch.setattr(archive, "_SMALL", 5)
     archiving.archive_messages(here, vhost, "dead", 9, "sam")
-    assert "9 messages were not searched" in Page.open(admin, "/dead-letters/search", q="order").text
-    canceled = Page.open(admin, f"/brokers/{here.pk}/archive", vhost=vhost, name="dead").press("Cancel")
-    assert "9 archived messages are not scanned yet" in canceled.text
-    canceled.press("Scan archive")
-    run_scan_jobs()
-    assert "Replay 9…" in Page.open(admin, canceled.address).links
+    page = Page.open(admin, f"/brokers/{here.pk}/archive", vhost=vhost, name="dead")
+    assert "Indexing the archive: 0 of 9" in page.text
+    index_archives()
+    assert "Replay 9…" in Page.open(admin, page.address).links
 
 
 def test_variant_is_refused_if_a_rescan_changed_its_messages(here, vhost, shop, admin):

@@ -1,0 +1,132 @@
+"""Runs one step of an update. A step is a single transaction, so a killed process leaves nothing to clean up."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from django.db import transaction
+from django.db.models import Max
+
+from brokers.auto_scans.collected import get_collected_queues
+from brokers.messages.content import load_content_reader
+from brokers.messages.models import FailureGroup, Scan
+from brokers.messages.scans.analysis import has_room_for_group
+from brokers.messages.scans.archive_index.arrivals import Analyzer
+from brokers.messages.scans.archive_index.departures import Departures
+from brokers.messages.scans.archive_index.editor import REPLACED_KEPT_MS, IndexEditor
+from brokers.messages.scans.archive_index.group_totals import GROWTH_MS, GroupTotals, update_growth
+from brokers.messages.scans.archive_index.reading import get_readable_messages, list_unreadable_keys
+from brokers.messages.scans.archive_index.variant_update import assign_new_variants, learn_variants
+from brokers.messages.scans.extract import get_analysis_version
+from brokers.messages.scans.group_rows import OTHER
+from brokers.messages.scans.signals import Arrival, failures_collected
+
+STEP_MESSAGES: Final = 4000
+_UNREADABLE: Final = "Some archived messages were encrypted with a key that is no longer in the key list."
+
+
+def run_step(scan: Scan, erased: Collection[bytes] = ()) -> bool:
+    """Bring a scan closer to its archive, and return whether nothing is left to do. `scan` is updated in place.
+
+    Removed messages with a digest in `erased` lose their text.
+    Raises ScanUnavailableError if another process has updated or discarded the scan.
+    """
+    return _Step(scan).run(erased)
+
+
+class _Step:
+    def __init__(self, scan: Scan) -> None:
+        self._scan = scan
+        self._place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
+        self._reader = load_content_reader(scan.queue)
+        self._version = get_analysis_version(self._reader)
+        self._editor = IndexEditor(scan)
+        self._manifest = self._editor.manifest
+        self._departures = Departures(self._editor)
+
+    def run(self, erased: Collection[bytes]) -> bool:
+        scan = self._scan
+        editor = self._editor
+        unverified = scan.unverified_change
+        stored = get_readable_messages(scan)
+        lacking = self._departures.compare_with_archive(stored) if unverified else []
+        if erased:
+            self._departures.mark_for_erasure(erased)
+        is_erased = self._departures.erase_text()
+        analyzer = Analyzer(editor, self._reader)
+        newer: list[int] = []
+        has_added_all = is_analyzed = self._analyze_outdated_block(analyzer)
+        if is_analyzed:
+            last_id = self._manifest.last_id
+            newer += stored.filter(pk__gt=last_id).order_by("pk").values_list("pk", flat=True)[:STEP_MESSAGES]
+            has_added_all = analyzer.add_messages(lacking + newer, STEP_MESSAGES)
+            assign_new_variants(editor, analyzer.arrivals, analyzer.extended_blocks)
+        self._save(analyzer, self._version if is_analyzed else "")
+        if unverified and (has_added_all or not lacking):
+            Scan.objects.filter(pk=scan.pk, unverified_change=unverified).update(unverified_change=0)
+            scan.unverified_change = 0
+        return is_erased and has_added_all and len(newer) < STEP_MESSAGES
+
+    def _analyze_outdated_block(self, analyzer: Analyzer) -> bool:
+        """Return whether all blocks are up to date afterward."""
+        manifest = self._manifest
+        listed = {group.key: number for number, group in manifest.groups.items() if group.count}
+        # Waiting for half of the room keeps a steady trickle of removals from regrouping all the time.
+        if self._scan.version and OTHER in listed and has_room_for_group(2 * (len(listed) - 1), is_known_kind=True):
+            for block in manifest.blocks:
+                if listed[OTHER] in block.group_numbers:
+                    block.version = ""
+        outdated = [block for block in manifest.blocks if block.version != self._version]
+        if outdated:
+            analyzer.analyze_again(outdated[0])
+        if len(outdated) == 1:
+            learn_variants(self._editor, set(manifest.groups))
+            self._editor.erased_groups.update(manifest.groups)
+        return len(outdated) <= 1
+
+    def _save(self, analyzer: Analyzer, version: str) -> None:
+        scan = self._scan
+        editor = self._editor
+        if not scan.revision:
+            groups = FailureGroup.objects.filter(**self._place)
+            self._manifest.known_until_ms = groups.aggregate(last=Max("read_ms", default=0))["last"]
+        failures = self._find_new_failures(analyzer)
+        update_growth(editor, failures or {})
+        limit_reason = _UNREADABLE if list_unreadable_keys(scan) else ""
+        if not editor.has_edits and (scan.version, scan.limit_reason) == (version, limit_reason):
+            editor.delete_replaced_chunks(REPLACED_KEPT_MS)
+            return
+        editor.finish_blocks()
+        totals = GroupTotals(editor, self._reader)
+        count = sum(block.count for block in self._manifest.blocks)
+        with transaction.atomic():
+            editor.commit(
+                version=version,
+                count=count,
+                depth=count,
+                limit_reason=limit_reason,
+                previous_ms=editor.revision - GROWTH_MS,
+            )
+            scan.refresh_from_db()
+            totals.save({arrival.replay_token for found in analyzer.arrivals.values() for arrival in found} - {""})
+            self._departures.save_events()
+            for row in totals.rows:
+                analyzer.regrouping.copy_history(row.group)
+            if failures is not None:
+                failures_collected.send(Scan, scan=scan, failures=failures)
+
+    def _find_new_failures(self, analyzer: Analyzer) -> dict[int, list[Arrival]] | None:
+        """Return the arrivals that were not in the queue when collecting began, or None if it isn't collected."""
+        collected = get_collected_queues().filter(**self._place).first()
+        if collected is None:
+            return None
+        since_ms = max(collected.confirmed_ms, self._manifest.known_until_ms)
+
+        def is_new(arrival: Arrival) -> bool:
+            if arrival.archived_ms <= since_ms:
+                return False
+            is_after_backlog = 0 < (collected.backlog_collected_ms or 0) < arrival.archived_ms
+            return is_after_backlog or collected.confirmed_ms < (arrival.failed_s or 0) * 1000 <= arrival.archived_ms
+
+        return {number: list(filter(is_new, arrivals)) for number, arrivals in analyzer.arrivals.items()}
