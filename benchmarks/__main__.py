@@ -21,6 +21,7 @@ NAMES = (
     "access_audit",
     "aged",
     "alert_rules",
+    "archive_pace",
     "chart_panels",
     "definitions_import",
     "first_bytes",
