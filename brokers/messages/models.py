@@ -14,6 +14,8 @@ from brokers.registry.models import Broker
 
 # The longest note on a failure group, in characters.
 MAX_NOTE = 2000
+# Takes the place of a user's name when archived messages expire.
+EXPIRY = "Expiry"
 # The expiry time of an archive's scan: January 1, 9999.
 NEVER_MS = 253_370_764_800_000
 

@@ -11,6 +11,7 @@ from brokers.messages.archive.contents import erase_messages
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.scans.job import discard_scans
 from brokers.messages.tasks import tidy_scans
+from brokers.teams.models import Team
 from tests.problems.test_failure_groups import NAMES, NEW, OLD, scene
 from tests.support.outcomes import Application, wait_for_headline
 from tests.support.pages import Page
@@ -37,6 +38,7 @@ def collect(scene, *errors, timed=True):
 
 @pytest.mark.parametrize("timed", [True, False])
 def test_backlog_is_a_baseline_and_later_failures_notify_once(scene, timed):
+    Team.objects.filter(name="Ops").update(notify=["pay"])
     scene.fail(OLD, *NAMES[:5], timed=timed)
     start_collecting(scene)
     assert scene.notify() == []

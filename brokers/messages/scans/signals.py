@@ -11,6 +11,7 @@ class Arrival(NamedTuple):
     archived_ms: int
     failed_s: int | None
     replay_token: str
+    job_id: int | None
 
 
 # Sent with `scan` and `job` after a queue was read and its groups were saved.

@@ -11,7 +11,7 @@ from django.db.models import Count, F, QuerySet
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.expiry import get_messages_older_than, get_messages_past_ttl, list_unreadable_keys
 from brokers.messages.archive.space import load_settings, update_settings
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import EXPIRY, ArchivedMessage, Place
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import Actor, act, get_startup_actor
@@ -23,8 +23,6 @@ from dashboard.common.confirmations.preview import DestructiveAction, Loss, Prev
 MIN_LIMIT_BYTES: Final = 1 << 20
 MAX_LIMIT_BYTES: Final = 1 << 50
 MAX_RETENTION_DAYS: Final = 36_500
-# The name in the audit log and in a group's history.
-_EXPIRY: Final = "Expiry"
 
 
 def preview_storage_change(actor: Actor, changes: Mapping[str, Any]) -> Preview:
@@ -66,13 +64,13 @@ def delete_expired_messages() -> None:
 
 
 def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
-    actor = replace(get_startup_actor(), who=_EXPIRY)
+    actor = replace(get_startup_actor(), who=EXPIRY)
     messages = messages.exclude(segment__key__in=list_unreadable_keys())
     for broker_id, vhost, queue, count in list(messages.values_list("broker", "vhost", "queue").annotate(Count("pk"))):
         broker = Broker.objects.get(pk=broker_id)
         intent = {"messages": count}
         with act(actor, "letters.expire", needs=None, broker=broker, vhost=vhost, subject=queue, intent=intent) as done:
             rows = messages.filter(broker=broker, vhost=vhost, queue=queue)
-            deleted = erase_messages(rows, Place.DISCARDED, _EXPIRY)
+            deleted = erase_messages(rows, Place.DISCARDED, EXPIRY)
             update_settings(expired_count=F("expired_count") + deleted)
             done.detail = f"Deleted {format_message_count(deleted)} from the archive after {period}."

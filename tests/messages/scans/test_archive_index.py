@@ -18,7 +18,6 @@ from brokers.messages.archive_storage import get_stored_messages, insert_message
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, store
-from brokers.messages.scans.archive import index_changed_archives
 from brokers.messages.scans.archive_index import arrivals, departures, update
 from brokers.messages.scans.archive_index.due_check import has_changed_archives
 from brokers.messages.scans.erasure import erase_from_scans
@@ -152,7 +151,8 @@ def test_interrupted_and_concurrent_steps_index_each_message_once(archive, monke
     slower = Scan.objects.get()
     with monkeypatch.context() as patch:
         patch.setattr(departures.Departures, "save_events", lambda _: 1 / 0)
-        index_changed_archives()
+        with pytest.raises(ZeroDivisionError):
+            update.run_step(Scan.objects.get())
     assert has_changed_archives(0)
     archive.index()
     with pytest.raises(store.ScanUnavailableError):

@@ -101,6 +101,7 @@ def test_story_follows_a_message_to_the_end(here, vhost, shop, admin):
     run_replay_job()
     assert tell_story(admin, "order:4") == ("archived", story := [*story, "archived maya"])
     open_match("dead (archive)").follow("Put back 1…").press("Put back")
+    run_replay_job()
     scan_queue(here, vhost)
     assert tell_story(admin, "order:4") == ("queued", story := [*story, "put_back maya"])
     archiving.archive_messages(here, vhost, "dead", 1, "sam")

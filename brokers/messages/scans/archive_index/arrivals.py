@@ -145,7 +145,9 @@ class Analyzer:
         for message, entry in zip(messages, entries, strict=True):
             self.regrouping.add_message(message.raw, entry.group_key, entry.failed_s, "")
             group = self._find_group(entry)
-            self.arrivals[group].append(Arrival(message.archived_ms, entry.failed_s, entry.replay_token))
+            self.arrivals[group].append(
+                Arrival(message.archived_ms, entry.failed_s, entry.replay_token, message.job_id)
+            )
             values.append((*numbering.build_columns(group, entry), message.id, message.digest, message.size))
             text.add(entry.search_text, entry.fields)
         numbering.save()

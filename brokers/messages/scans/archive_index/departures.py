@@ -13,7 +13,7 @@ import numpy as np
 from django.db.models import Count, F, QuerySet, Sum
 
 from brokers.clock import HOUR_MS
-from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, Place
+from brokers.messages.models import EXPIRY, ArchivedMessage, FailureGroup, GroupEvent, Place
 from brokers.messages.scans.archive_index.editor import IndexEditor
 from brokers.messages.scans.archive_index.layout import Block, TextState
 from brokers.messages.scans.records import Removal, RemovalKind, iter_spans
@@ -25,7 +25,6 @@ _KINDS_BY_PLACE: Final[dict[str, RemovalKind]] = {
     Place.PUT_BACK: RemovalKind.PUT_BACK,
 }
 _STILL_SEARCHABLE: Final = frozenset({RemovalKind.REPLAYED, RemovalKind.PUT_BACK})
-EXPIRY: Final = "Expiry"
 _IDS_PER_QUERY: Final = 900
 # Without a job, one user's removals within this time are one event in a group's history.
 _SAME_EVENT_MS: Final = 60_000

@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 
 _IDS_PER_QUERY: Final = 500
 _PLAIN_BYTES_PER_QUERY: Final = 8 << 20
-_COLUMNS: Final = ("pk", "place", "segment", "slot", "size", "digest", "archived_ms", "delivery_count")
+_COLUMNS: Final = ("pk", "place", "segment", "slot", "size", "digest", "archived_ms", "delivery_count", "job")
 _STORED: Final = frozenset({Place.HERE.value, Place.LEAVING.value})
 
 
@@ -35,6 +35,7 @@ class LoadedMessage(NamedTuple):
     digest: bytes
     archived_ms: int
     delivery_count: int | None
+    job_id: int | None
 
 
 def list_unreadable_keys(scan: Scan) -> list[int]:
@@ -61,13 +62,13 @@ def iter_archived_messages(ids: Sequence[int]) -> Iterator[LoadedMessage | None]
             if pk not in rows:
                 yield None
                 continue
-            segment_id, slot, size, digest, archived_ms, delivery_count = rows[pk]
+            segment_id, slot, size, digest, *details = rows[pk]
             contents = read_segment(segment_id) if segment_id else {}
             # The content may have moved to another segment since the rows were loaded.
             raw = None if contents is None else contents.get(slot or 0) or plain.get(pk) or _load_rows([pk]).get(pk)
             if raw is not None and size > MAX_BYTES:
                 raw = replace(raw, body=raw.body[: MAX_BYTES + 1])
-            yield None if raw is None else LoadedMessage(pk, raw, size, bytes(digest), archived_ms, delivery_count)
+            yield None if raw is None else LoadedMessage(pk, raw, size, bytes(digest), *details)
 
 
 def _read_segment(segment_id: int) -> dict[int, RawMessage] | None:

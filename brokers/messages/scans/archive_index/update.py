@@ -9,6 +9,7 @@ from django.db import transaction
 from django.db.models import Max
 
 from brokers.auto_scans.collected import get_collected_queues
+from brokers.jobs.models import Job
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.scans.analysis import has_room_for_group
@@ -122,9 +123,11 @@ class _Step:
         if collected is None:
             return None
         since_ms = max(collected.confirmed_ms, self._manifest.known_until_ms)
+        job_ids = {arrival.job_id for arrivals in analyzer.arrivals.values() for arrival in arrivals} - {None}
+        undone = set(Job.objects.filter(pk__in=job_ids, params__target__is_put_back=True).values_list("pk", flat=True))
 
         def is_new(arrival: Arrival) -> bool:
-            if arrival.archived_ms <= since_ms:
+            if arrival.archived_ms <= since_ms or arrival.job_id in undone:
                 return False
             is_after_backlog = 0 < (collected.backlog_collected_ms or 0) < arrival.archived_ms
             return is_after_backlog or collected.confirmed_ms < (arrival.failed_s or 0) * 1000 <= arrival.archived_ms
