@@ -21,6 +21,7 @@ from dashboard.messages.views import (
     scans,
     selection_actions,
     storage,
+    undo,
 )
 
 urlpatterns = [
@@ -39,6 +40,7 @@ urlpatterns = [
     *selection_actions.urlpatterns,
     *replay_dialog.urlpatterns,
     *replay_doubts.urlpatterns,
+    *undo.urlpatterns,
     *replays.urlpatterns,
     *auto_scans.urlpatterns,
     *storage.urlpatterns,

@@ -135,7 +135,9 @@ def forecast_replay_of_messages(
 
     `messages` holds (message, duplicate warning, failure group key) tuples. `where` is the target broker and vhost.
     """
-    departed = RedeliveryTracker(doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue))
+    departed = RedeliveryTracker(
+        doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue, undo_of=spec.undo_of)
+    )
     with _open_forecast(spec, source, where, departed) as forecast:
         for message, doubt, group_key in messages:
             forecast.add_message(message, doubt, group_key)
@@ -154,7 +156,8 @@ def forecast_replay_from_scan(
     skipped = Counter({digest: len(notes) for digest, notes in doubts.items()}) & Counter(scanned.digests)
     held = Counter(why for digest, number in skipped.items() for why in list(doubts[digest])[:number])
     if not spec.target.requires_publishing:
-        return DryRun(count, count, count, stay=tuple(HeldBackCount(*pair) for pair in held.items()))
+        stay = tuple(HeldBackCount(*pair) for pair in held.items())
+        return DryRun(count, count, count, stay=stay, size=scanned.selected.size / max(1, count))
     unfiltered = msgspec.structs.replace(spec, select=MessageSelection())
     with _open_forecast(unfiltered, source, where, RedeliveryTracker()) as forecast:
         forecast.add_scanned_messages(scanned, skipped, held)

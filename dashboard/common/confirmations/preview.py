@@ -113,6 +113,8 @@ class Preview:
         where = f" on {self.broker_names}" if self.brokers else ""
         if self.brokers and {loss.kind for loss in self.losses} == {"archive"}:
             where = f" from Warren’s archive of {self.broker_names}"
+        if {loss.kind for loss in self.losses} == {"copies"}:
+            where = " from Warren’s database"
         if self.lost_message_count == 0:
             return f"No messages will be deleted{where}."
         if self.lost_message_count is not None and all(loss.is_at_next_requeue for loss in self.losses):

@@ -133,6 +133,7 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     target.add_argument("--to-queue", metavar="NAME", help="send all messages to this queue")
     target.add_argument("--to-exchange", metavar="NAME", help="send all messages to this exchange")
     parser.add_argument("--key", help="the routing key for --to-exchange (default: each message's own key)")
+    parser.add_argument("--no-undo", action="store_true", help="keep no undo copies of the replayed messages")
     parser.add_argument(
         "--keep-routing-key",
         action="store_true",

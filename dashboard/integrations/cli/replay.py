@@ -114,6 +114,8 @@ def _build_request_fields(options: Namespace) -> Json:
         fields["inbox"] = True
     if options.allow_policy:
         fields["allow_policy"] = True
+    if options.no_undo:
+        fields["keep_undo"] = False
     if options.keep_routing_key:
         fields["keep_routing_key"] = True
     if header_edits := _collect_header_edits(options):
@@ -157,6 +159,8 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
     if warning := report.get("redelivery_warning"):
         yield warning
     yield from _describe_message_changes(report)
+    if undo := report.get("undo"):
+        yield undo
 
 
 def _describe_message_changes(report: Json) -> Iterator[str]:

@@ -113,6 +113,7 @@ def replay_messages(
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
             lines += _describe_message_changes(trial)
             preview = preview_replay(row, request, trial)
+            lines.append(preview.undo)
             lines.append(
                 f"At most {format_message_count(preview.losses[0].messages)} will be sent. {preview.warning}".strip()
             )

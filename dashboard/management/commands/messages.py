@@ -138,7 +138,7 @@ def _run_copies_verb(broker: Broker, options: Namespace) -> None:
         print_json({"moved": archive.move_safety_copies(actor, broker, selection)}, indent=None)
     else:
         consent = Consent(expected_messages=options.delete)
-        print_json({"deleted": archive.delete_archived_messages(actor, broker, selection, consent)}, indent=None)
+        print_json({"deleted": archive.delete_archived_messages(actor, broker, selection, consent).count}, indent=None)
 
 
 def _publish_messages_from_stdin(target: PublishTarget) -> int:

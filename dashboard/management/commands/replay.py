@@ -51,6 +51,7 @@ class Command(LocalFlowCommand):
         return {
             **msgspec.to_builtins(report),
             "redelivery_warning": preview.warning,
+            "undo": preview.undo,
             "confirmation": token,
             "collected_note": _describe_collected(broker, request),
         }

@@ -1,4 +1,4 @@
-"""Deletes archived messages, and moves safety copies. Deleting requires a preview, because no other copy exists."""
+"""Deletes archived messages, and moves safety copies."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from django.db.models import Count, Q, QuerySet, Sum
 from brokers.large_tables import match_unindexed
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
+from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.undo.availability import UndoOffer, check_undo, has_undo_space
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import Actor, act
@@ -16,6 +18,7 @@ from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.synchronous_jobs import run_job_for_request
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,29 +45,70 @@ class ArchiveSelection:
         return f"Deleted {format_message_count(count)} from the {'safety copies' if self.is_copies else 'archive'}."
 
 
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """`job_id` names the job that has the undo copies, if any were kept."""
+
+    count: int
+    job_id: int | None = None
+
+
+def _check_deletion_undo(broker: Broker, selection: ArchiveSelection) -> UndoOffer:
+    """A request waits for this deletion, so it keeps copies only if all of them fit."""
+    if selection.is_copies:
+        return UndoOffer.SKIPPED
+    offer = check_undo()
+    if not offer.keeps_copies:
+        return offer
+    sizes = selection.find_messages(broker).aggregate(
+        bodies=Sum("size", default=0), properties=Sum("properties_size", default=0)
+    )
+    return offer if has_undo_space(sum(sizes.values())) else UndoOffer.FULL
+
+
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
     """Count the archived messages that would be deleted. Raises RefusedError if the user lacks the purge permission."""
     require_permission(actor.rights, Permission.PURGE, broker, selection.vhost)
-    return _build_preview(broker, selection, selection.find_messages(broker).count())
+    return _build_preview(
+        broker, selection, selection.find_messages(broker).count(), _check_deletion_undo(broker, selection)
+    )
 
 
-def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSelection, consent: Consent) -> int:
-    """Delete archived messages and return how many. Raises RefusedError and ConfirmationRequiredError."""
+def delete_archived_messages(
+    actor: Actor, broker: Broker, selection: ArchiveSelection, consent: Consent, *, keep_undo: bool = True
+) -> Deletion:
+    """Raises RefusedError, ActionRefusedError and ConfirmationRequiredError."""
     vhost, queue = selection.vhost, selection.queue
     rows = selection.find_messages(broker)
     with act(
         actor, "letters.discard", needs=None, permission=Permission.PURGE, broker=broker, vhost=vhost, subject=queue
     ) as done:
-        count = rows.count()
-        done.add_details(
-            **require_confirmation(actor, _build_preview(broker, selection, count), consent).to_audit_log_details()
-        )
+        ids = tuple(rows.values_list("pk", flat=True))
+        undo = _check_deletion_undo(broker, selection)
+        allowance = require_confirmation(actor, _build_preview(broker, selection, len(ids), undo), consent)
+        done.add_details(**allowance.to_audit_log_details())
         if selection.is_copies:
-            deleted = safety_copies.delete_safety_copies(rows[:count])
+            deletion = Deletion(safety_copies.delete_safety_copies(rows[: len(ids)]))
+        elif ids and keep_undo and undo.keeps_copies:
+            deletion = _delete_with_undo(actor, broker, selection, ids)
         else:
-            deleted = archiving.discard_messages(rows[:count], actor.who)
-        done.detail = selection.describe_deletion(deleted)
-    return deleted
+            deletion = Deletion(archiving.discard_messages(rows[: len(ids)], actor.who))
+        done.detail = selection.describe_deletion(deletion.count)
+    return deletion
+
+
+def _delete_with_undo(actor: Actor, broker: Broker, selection: ArchiveSelection, ids: tuple[int, ...]) -> Deletion:
+    spec = Spec(
+        selection.vhost,
+        selection.queue,
+        target=Target("nowhere"),
+        first=len(ids),
+        from_archive=True,
+        has_archive_ids=True,
+        keeps_undo=True,
+    )
+    job = run_job_for_request(actor, broker, spec, ids)
+    return Deletion(job.counts["deleted"], job.pk)
 
 
 def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection) -> int:
@@ -112,17 +156,17 @@ def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     return tuple(losses[key] for key in sorted(losses))
 
 
-def _build_preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview:
+def _build_preview(broker: Broker, selection: ArchiveSelection, count: int, undo: UndoOffer) -> Preview:
     copies = count if selection.is_copies else 0
     return Preview(
         DestructiveAction.DELETE_ARCHIVED,
         (broker,),
-        [selection.vhost, selection.queue, selection.ids, selection.is_copies],
+        [selection.vhost, selection.queue, selection.ids, selection.is_copies, undo.keeps_copies],
         "Delete safety copies" if selection.is_copies else "Delete archived messages",
         (_build_preview_item_for_archive(broker, selection.vhost, selection.queue, count, copies),),
         typed=selection.queue,
         notes=selection.notes,
-        undo="You cannot undo this.",
+        undo=undo.value,
     )
 
 

@@ -15,6 +15,7 @@ from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.replay.target_warnings import ASKED_AT_MOST, describe_overflows
+from brokers.messages.undo.availability import UndoOffer, has_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
@@ -23,8 +24,11 @@ from dashboard.common.confirmations.contract import Consent, require_confirmatio
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
+from dashboard.messages.queries.replays.undo import describe_duplicate_risk
 
-_NO_UNDO = "You cannot undo this."
+# Assumed sizes in bytes: a dry run measures only bodies, and sometimes reads no messages.
+_PROPERTIES_SIZE = 1024
+_BODY_SIZE = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +58,19 @@ def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Pr
     if not request.from_archive and (report.stay or not request.select.selects_all):
         removed_count = report.chosen - sum(stay.count for stay in report.stay)
         warning = fetch_redelivery_warning(broker, request.vhost, request.queue, removed_count)
-    return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning)
+    if request.undo_of is not None:
+        warning = describe_duplicate_risk(Job.objects.get(pk=request.undo_of))
+    offer = forecast_undo(request, report)
+    undo = offer.value if offer else ""
+    return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning, undo=undo)
+
+
+def forecast_undo(request: ReplayRequest, report: DryRun) -> UndoOffer | None:
+    """Refine a normalized request's offer with the size of its messages."""
+    if request.undo is not UndoOffer.AVAILABLE or request.undo_of is not None:
+        return request.undo
+    size = _estimate_max_selected_message_count(request, report) * ((report.size or _BODY_SIZE) + _PROPERTIES_SIZE)
+    return UndoOffer.AVAILABLE if has_undo_space(size) else UndoOffer.LOW_SPACE
 
 
 def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent: Consent) -> ConfirmedReplay:
@@ -130,7 +146,7 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
         notes=("Warren has no evidence that these messages arrived. Any that did not reach the target will be lost.",)
         if spec.target.kind != "nowhere"
         else (),
-        undo=_NO_UNDO,
+        undo=(UndoOffer.AVAILABLE if spec.keeps_undo else UndoOffer.SKIPPED).value,
         warning="" if spec.from_archive else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
     )
 
@@ -145,7 +161,6 @@ def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
         [msgspec.to_builtins(spec), hashlib.sha256(msgspec.msgpack.encode(request.attachment)).hexdigest()],
         f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
         typed=request.queue if deletes else "",
-        undo=_NO_UNDO if deletes else "",
         always=True,
     )
 

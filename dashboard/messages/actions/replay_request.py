@@ -9,11 +9,13 @@ from typing import Literal
 
 from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.content.models import MAX_HEADER_PATH
+from brokers.jobs.models import Job
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.header_edits import REQUIRED_HEADERS
 from brokers.messages.replay.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, Edit, MessageSelection, Spec, Target
+from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, REPLAY, Edit, MessageSelection, Spec, Target
+from brokers.messages.undo.availability import UndoOffer, check_undo
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.registry.connections import get_amqp_address
@@ -21,6 +23,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.rights import Rights
 from dashboard.common.failures import explain_broker_error
+from dashboard.messages.actions.put_back import require_undo_copies
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 from dashboard.messages.queries.replays.header_paths import is_editable_header
 
@@ -92,6 +95,11 @@ class ReplayRequest:
     edited_parts: tuple[str, ...] = ()
     # Shown in place of `key`.
     masked_key: str | None = None
+    # Replay this job's undo copies. This requires `from_archive`.
+    undo_of: int | None = None
+    keep_undo: bool = True
+    # Set by `normalize`, unless the target is the archive.
+    undo: UndoOffer | None = None
 
     @property
     def attachment(self) -> Attachment | None:
@@ -118,7 +126,13 @@ class ReplayRequest:
 
     def validate(self) -> None:
         """Raise InvalidReplayError for the first invalid option. The request must be normalized."""
-        if detail := self._find_target_error() or self._find_error_in_counts_or_rate() or self._find_header_error():
+        detail = (
+            self._find_undo_error()
+            or self._find_target_error()
+            or self._find_error_in_counts_or_rate()
+            or self._find_header_error()
+        )
+        if detail:
             raise InvalidReplayError(detail)
 
     def _find_target_error(self) -> str:
@@ -151,6 +165,11 @@ class ReplayRequest:
             return "The backlog limit must be at least 1."
         if self.canary < 0 or (self.stop_after is not None and self.stop_after < 1):
             return "The test batch size must be 0 or more, and the failure limit must be at least 1."
+        return ""
+
+    def _find_undo_error(self) -> str:
+        if self.undo_of is not None and (self.away or self.scanned is not None):
+            return "Undo copies can only be replayed, put back or erased, and have no scan."
         return ""
 
     def _find_header_error(self) -> str:
@@ -207,6 +226,8 @@ class ReplayRequest:
             stop_after=self.stop_after,
             hold_after=HOLD_NONE if self.often else HOLD_AFTER,
             from_archive=self.from_archive,
+            undo_of=self.undo_of,
+            keeps_undo=self.undo is not None and self.undo.keeps_copies,
             is_edited=self.edit is not None,
             pause_on_failures=self.pause_on_failures,
             allow_policy=self.allow_policy,
@@ -215,11 +236,16 @@ class ReplayRequest:
         )
 
     def normalize(self, broker: Broker) -> ReplayRequest:
-        """Return a copy with the queue's saved header edits, and no redundant `to_broker` or `to_vhost`."""
+        """Return a copy with the queue's saved header edits and `undo`, and no redundant `to_broker` or `to_vhost`."""
+        undo = self.undo
+        if undo is None and self.away != "inbox":
+            undo = check_undo(is_wanted=self.keep_undo, needs_space=self.undo_of is None)
         saved = {} if self.away else load_header_edits(broker, self.vhost, self.queue)
         to_broker = None if self.to_broker is not None and self.to_broker.pk == broker.pk else self.to_broker
         to_vhost = None if to_broker is None and self.to_vhost == self.vhost else self.to_vhost
-        return replace(self, to_broker=to_broker, to_vhost=to_vhost, header_edits={**saved, **self.header_edits})
+        return replace(
+            self, undo=undo, to_broker=to_broker, to_vhost=to_vhost, header_edits={**saved, **self.header_edits}
+        )
 
 
 def check_source_and_target(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:
@@ -230,8 +256,10 @@ def check_source_and_target(rights: Rights, broker: Broker, request: ReplayReque
     """
     target, vhost = request.to_broker or broker, request.target_vhost
     is_same_vhost = (target, vhost) == (broker, request.vhost)
-    if request.from_archive:
-        ready: int | None = get_archived_messages(broker, request.vhost, request.queue).count()
+    if request.undo_of is not None:
+        ready: int | None = _count_undo_copies(broker, request, request.undo_of)
+    elif request.from_archive:
+        ready = get_archived_messages(broker, request.vhost, request.queue).count()
         if not ready:
             raise UnavailableSourceOrTargetError("queue", f"The archive has no messages from {request.queue}.")
     else:
@@ -246,6 +274,13 @@ def check_source_and_target(rights: Rights, broker: Broker, request: ReplayReque
         ) as connection:
             _check_target_exists(rights, connection, target, request)
     return ready
+
+
+def _count_undo_copies(broker: Broker, request: ReplayRequest, job_id: int) -> int:
+    job = Job.objects.filter(pk=job_id, kind=REPLAY, broker=broker).first()
+    if job is None or (job.params["vhost"], job.params["queue"]) != (request.vhost, request.queue):
+        raise ActionRefusedError(f"{request.queue} has no job {job_id}.")
+    return require_undo_copies(job)[1]
 
 
 def _check_target_exists(rights: Rights, connection: Connection, target: Broker, request: ReplayRequest) -> None:

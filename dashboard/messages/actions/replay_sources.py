@@ -79,6 +79,8 @@ class ReplaySource:
 
 def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> ReplaySource:
     """Raises RefusedError, ActionRefusedError and ScanUnavailableError."""
+    if params.get("undo_of"):
+        return ReplaySource(is_free_to_read=True)
     if any(name in params for name in SCAN_PARAMS):
         return ReplaySource(find_selected_messages(rights, broker, params), is_explicit=True)
     if is_archive_requested(params):

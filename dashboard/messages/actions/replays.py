@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
+from itertools import islice
 from typing import Literal
 
 import msgspec
@@ -19,7 +20,7 @@ from brokers.messages.archive_notes import (
 )
 from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.archiving import get_archived_messages
-from brokers.messages.errors import ReplayError
+from brokers.messages.errors import ArchiveUnreadableError, ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.replay.archive_source import row_to_delivery
@@ -34,6 +35,8 @@ from brokers.messages.replay.dry_run import (
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.replay_job import build_queue_lock_key, describe_target, start_replay
 from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.replay.stored_source import build_delivery
+from brokers.messages.undo.copies import iter_undo_copies
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
@@ -140,11 +143,13 @@ def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready
         where = request.to_broker or broker, request.target_vhost
         return forecast_replay_from_scan(request.scanned, request.job_spec, broker, where)
     try:
-        if request.from_archive:
+        if request.undo_of is not None:
+            report = _simulate_replay_of_copies(broker, request, request.undo_of, ready or 0)
+        elif request.from_archive:
             report = _simulate_replay_from_archive(broker, request)
         else:
             report = dry_run_replay(broker, request.job_spec, request.to_broker, actor.who)
-    except (PeekRefusedError, QueueBusyError, ReplayError) as error:
+    except (ArchiveUnreadableError, PeekRefusedError, QueueBusyError, ReplayError) as error:
         raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
     # The management API counts messages with a delay.
     return report if ready is None else replace(report, total=max(ready, report.examined))
@@ -160,6 +165,13 @@ def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> Dry
     return forecast_replay_of_messages(
         messages, request.job_spec, broker, (request.to_broker or broker, request.target_vhost), rows.count()
     )
+
+
+def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: int, total: int) -> DryRun:
+    most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
+    messages = ((build_delivery(message), "", "") for _, message in islice(iter_undo_copies(job_id), most))
+    target = (request.to_broker or broker, request.target_vhost)
+    return forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
 
 
 def start_audited_replay(
@@ -188,6 +200,8 @@ def start_audited_replay(
         "also_replayed_often": request.often or None,
         "pause_on_failures": request.pause_on_failures or None,
         "max_backlog": request.max_backlog,
+        "undo_of": request.undo_of,
+        "keeps_undo": request.job_spec.keeps_undo or None,
         **request.describe_message_options(),
     }
     if request.edit is not None:
@@ -289,6 +303,14 @@ def disable_replay_protection(actor: Actor, job: Job) -> None:
     """Let a paused replay send regardless of failures and backlog. Raises RefusedError and ActionRefusedError."""
     params = {"pause_on_failures": False, "max_backlog": None}
     _change_stopped_replay(actor, "letters.disable_replay_protection", job, "protection", params)
+
+
+def disable_undo(actor: Actor, job: Job) -> None:
+    """Let a paused job continue without new undo copies. Raises RefusedError and ActionRefusedError."""
+    spec = parse_replay_spec(job.params)
+    if spec.target.kind == "nowhere" and spec.settles is None and job.broker is not None:
+        require_permission(actor.rights, Permission.PURGE, job.broker, spec.vhost)
+    _change_stopped_replay(actor, "letters.disable_undo", job, "undo setting", {"keeps_undo": False})
 
 
 def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, params: Mapping[str, object]) -> None:

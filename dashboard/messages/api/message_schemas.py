@@ -194,6 +194,12 @@ class Deleted(Schema):
     deleted: int
 
 
+class Discarded(Deleted):
+    """The result of deleting archived messages."""
+
+    replay_id: int | None = Field(description="The job that has the undo copies. Null if none were kept.")
+
+
 class InboxQuery(PageQuery):
     """Filters for archived messages."""
 
@@ -231,6 +237,7 @@ class Chosen(StrictSchema):
 class Discard(Chosen, Confirmable):
     """Archived messages to delete."""
 
+    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled and has space.")
     safety_copies: bool = Field(
         False, strict=True, description="Delete safety copies instead. Requires `expected_messages` or `confirmation`."
     )

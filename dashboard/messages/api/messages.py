@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
@@ -18,6 +19,7 @@ from brokers.messages.publish import PublishStatus
 from brokers.messages.queue_lock import find_leftover_temporary_policy
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.streams import InvalidOffsetError, parse_stream_offset
+from brokers.messages.undo.availability import UndoOffer
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 from brokers.rabbitmq.errors import NotFoundError
@@ -249,21 +251,23 @@ def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes
 @router.post(
     f"{_ARCHIVE}/discard",
     operation_id="discard_letters",
-    response=shapes.Deleted | shapes.Previewed,
+    response=shapes.Discarded | shapes.Previewed,
     summary="Delete archived messages",
 )
 def delete_archived_messages(
     request: HttpRequest, broker_id: int, body: shapes.Discard
-) -> shapes.Deleted | shapes.Previewed:
-    """Delete archived messages permanently. Requires the permission to purge."""
+) -> shapes.Discarded | shapes.Previewed:
+    """Delete archived messages. Requires the permission to purge."""
     broker, selection = _parse_archive_selection(request, broker_id, body, is_copies=body.safety_copies)
     user = get_api_actor(request)
     if body.dry_run:
-        return shapes.Previewed(
-            preview=PreviewOut.from_preview(user, archive.preview_archived_message_deletion(user, broker, selection))
-        )
+        preview = archive.preview_archived_message_deletion(user, broker, selection)
+        if not body.keep_undo:
+            preview = replace(preview, undo=UndoOffer.SKIPPED.value)
+        return shapes.Previewed(preview=PreviewOut.from_preview(user, preview))
     consent = body.to_consent(required=body.safety_copies)
-    return shapes.Deleted(deleted=archive.delete_archived_messages(user, broker, selection, consent))
+    deletion = archive.delete_archived_messages(user, broker, selection, consent, keep_undo=body.keep_undo)
+    return shapes.Discarded(deleted=deletion.count, replay_id=deletion.job_id)
 
 
 @router.post(

@@ -99,6 +99,8 @@ class NewReplay(Confirmable):
     inbox: bool = Field(
         False, strict=True, description="Replay the queue's archived messages instead of the messages in the queue."
     )
+    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled and has space.")
+    undo_of: SentId | None = Field(None, description="Replay the undo copies of this job, which read the same queue.")
     to_own_queue: bool = Field(
         False, strict=True, description="Send each message only to the queue that dead-lettered it."
     )
@@ -245,8 +247,10 @@ class DryRunAnswer(Schema):
         description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."
     )
     full: list[str] = Field(description="A warning for each queue that would drop messages to make room.")
+    undo: str = Field(description="Whether the replay can be undone, or why not.")
     redelivery_warning: str = Field(
-        description="A warning if the replay uses up redeliveries of messages that stay in the queue. Otherwise empty."
+        description="A warning if the replay uses up redeliveries of messages that stay in the queue, or sends "
+        "messages a second time (`undo_of`). Otherwise empty."
     )
     duplicates: list[DuplicatesShown] = Field(
         description="Queues that would receive duplicates, because another queue dead-lettered the messages."
@@ -274,6 +278,7 @@ class Counts(Schema):
     )
     came_back: int = Field(description="Sent and then dead-lettered again. This can rise after the replay ends.")
     deleted: int = Field(description="Deleted on request.")
+    put_back: int = Field(description="Returned to the queue or the archive by a put-back job.")
     to_inbox: int = Field(description="Archived instead of sent, because requeuing would have destroyed them.")
     sent_before: int = Field(description="Already replayed or archived earlier, but redelivered by the broker.")
     safety_copies: int = Field(description="Copies kept in the archive, because their delivery is not certain.")
@@ -320,6 +325,9 @@ class ReplayItem(Schema):
     vhost: str
     queue: str
     inbox: bool = Field(description="True if the messages came from Warren's archive.")
+    undo_of: int | None = Field(description="The job whose undo copies this job reads. `inbox` is then true.")
+    keeps_undo: bool = Field(description="True if the job keeps an undo copy of each message that it removes.")
+    is_put_back: bool = Field(description="True if the job returns messages to where they came from.")
     to: Goal
     first: int | None
     rate: Number | None
@@ -407,6 +415,9 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         vhost=spec.vhost,
         queue=spec.queue,
         inbox=spec.from_archive,
+        undo_of=spec.undo_of,
+        keeps_undo=spec.keeps_undo,
+        is_put_back=target.is_put_back,
         to=Goal(
             kind=target.kind,
             broker_id=None if hidden or replay.target is None else replay.target.pk,

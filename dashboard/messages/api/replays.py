@@ -116,7 +116,12 @@ def start_replay(
             dry_run = acting.simulate_replay(actor, broker, spec)
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
-            fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
+            fields = {
+                **asdict(dry_run),
+                "redelivery_warning": preview.warning,
+                "undo": preview.undo,
+                "confirmation": token,
+            }
             if dry_run.needs_policy:
                 fields["why"] = f"{dry_run.why} {ALLOW_POLICY_HINT}"
             return Status(
@@ -132,14 +137,14 @@ def start_replay(
     except (JobError, ScanUnavailableError) as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
-    started = serialize_replay(_get_replay_or_404(request, job.pk))
+    started = serialize_replay(get_replay_or_404(request, job.pk))
     return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=collected_note))
 
 
 @router.get("/replays/{id:replay_id}", operation_id="get_replay", response=ReplayItem, summary="Get a replay")
 def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Return a replay with its state and counts. Replays run in the background."""
-    return serialize_replay(_get_replay_or_404(request, replay_id))
+    return serialize_replay(get_replay_or_404(request, replay_id))
 
 
 @router.get(
@@ -165,7 +170,7 @@ def list_replay_messages(
     if query.reveal:
         reject_cross_site_request(request)
     scope = "download" if query.format == "csv" else f"page {query.page}, up to {query.page_size} entries"
-    replay = reveal_ledger(get_api_actor(request), _get_replay_or_404(request, replay_id), query.reveal, scope)
+    replay = reveal_ledger(get_api_actor(request), get_replay_or_404(request, replay_id), query.reveal, scope)
     outcomes = [ledger.BY_NAME[query.outcome]] if query.outcome else []
     if query.format == "csv":
         person = get_api_rights(request)
@@ -196,7 +201,7 @@ def get_replay_doubts(request: HttpRequest, replay_id: int) -> DoubtReport:
             reason=group.reason,
             lines=[f"{batch}-{place}" for batch, place in group.lines],
         )
-        for group in group_unconfirmed_messages(_get_replay_or_404(request, replay_id))
+        for group in group_unconfirmed_messages(get_replay_or_404(request, replay_id))
     ]
     return DoubtReport(groups=groups)
 
@@ -244,7 +249,7 @@ def resolve_unconfirmed_messages(
 
     Either choice starts a new replay that handles these messages. The response describes the new replay.
     """
-    replay = _get_replay_or_404(request, replay_id)
+    replay = get_replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.parse_ledger_entry_id(line) for line in body.lines]
     if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
         detail = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
@@ -259,19 +264,19 @@ def resolve_unconfirmed_messages(
     except JobError as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
-    return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))
+    return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
 
 
 def _change_replay_state(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayItem:
-    replay = _get_replay_or_404(request, replay_id)
+    replay = get_replay_or_404(request, replay_id)
     try:
         acting.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
     except JobError as error:
         raise ProblemError(409, error.detail) from error
-    return serialize_replay(_get_replay_or_404(request, replay_id))
+    return serialize_replay(get_replay_or_404(request, replay_id))
 
 
-def _get_replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
+def get_replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
     replay = visible_replays.get_visible_replay(get_api_rights(request), replay_id)
     if replay is None:
         raise Http404("Replay not found, or you don't have access to it.")
@@ -293,7 +298,9 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         canary=body.canary,
         stop_after=body.stop_after,
         select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
-        from_archive=body.inbox,
+        from_archive=body.inbox or body.undo_of is not None,
+        undo_of=body.undo_of,
+        keep_undo=body.keep_undo,
         often=body.often,
         allow_policy=body.allow_policy,
         pause_on_failures=body.pause_on_failures,

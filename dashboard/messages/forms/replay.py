@@ -83,6 +83,8 @@ class ReplayForm(Form):
     stop_after = _build_count_field("Failure limit", "Stop after this many failed deliveries.")
     pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
     limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULT_BACKLOG} replayed messages waiting")
+    skip_undo = Checkbox("Don’t keep undo copies")
+    undo_of = _build_count_field("Job", "")
     often = Checkbox("Include messages already replayed 3 times")
 
     def __init__(self, params: QueryDict, away: Away = "", *, has_dead_letters: bool = True) -> None:
@@ -147,7 +149,9 @@ class ReplayForm(Form):
         request = ReplayRequest(
             vhost=read_param(self._params, "vhost"),
             queue=read_param(self._params, "name"),
-            from_archive=is_archive_requested(self._params),
+            from_archive=is_archive_requested(self._params) or values["undo_of"] is not None,
+            undo_of=values["undo_of"],
+            keep_undo=not values["skip_undo"],
             away=self._away,
             first=values["first"],
             rate=values["rate"],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from http import HTTPStatus
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
@@ -18,6 +19,7 @@ from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.content import load_content_reader
 from brokers.messages.scans.store import ScanUnavailableError
+from brokers.messages.undo.availability import UndoOffer
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from brokers.text.queue_links import build_dead_letters_url
@@ -25,7 +27,12 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
-from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.confirmations.preview import Preview
+from dashboard.common.confirmations.views import (
+    create_confirmation_prompt,
+    parse_posted_confirmation,
+    render_confirmation_page,
+)
 from dashboard.common.failures import convert_broker_errors
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.responses import build_download_response, sanitize_local_path
@@ -35,6 +42,7 @@ from dashboard.messages.actions.replay_request import ReplayRequest, check_sourc
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
 from dashboard.messages.queries.message_view import encode_message_as_json
+from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
@@ -146,13 +154,26 @@ def confirm_and_delete(
     consent = parse_posted_confirmation(request)
     if not consent.token:
         preview = archive.preview_archived_message_deletion(actor, broker, listed)
-        return render_confirmation_page(request, preview, back_url)
+        return _render_deletion(request, listed, preview, back_url)
+    keep_undo = "skip_undo" not in request.POST
     try:
-        count = archive.delete_archived_messages(actor, broker, listed, consent)
+        deletion = archive.delete_archived_messages(actor, broker, listed, consent, keep_undo=keep_undo)
     except ConfirmationRequiredError as error:
-        return render_confirmation_page(request, error, back_url)
-    messages.success(request, listed.describe_deletion(count))
-    return redirect(back_url)
+        return _render_deletion(request, listed, error, back_url)
+    messages.success(request, listed.describe_deletion(deletion.count))
+    return redirect("pages:replay", deletion.job_id) if deletion.job_id else redirect(back_url)
+
+
+def _render_deletion(
+    request: HttpRequest, listed: archive.ArchiveSelection, asked: Preview | ConfirmationRequiredError, back_url: str
+) -> HttpResponse:
+    if listed.is_copies:
+        return render_confirmation_page(request, asked, back_url)
+    prompt = create_confirmation_prompt(request, asked)
+    notice = build_undo_notice(get_request_rights(request), UndoOffer(prompt.preview.undo))
+    context = {"prompt": prompt, "cancel_url": back_url, "notice": notice, "has_undo": True}
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if prompt.reason else HTTPStatus.OK
+    return render(request, "messages/delete_archived.html", context, status=status)
 
 
 urlpatterns: list[URLPattern] = [

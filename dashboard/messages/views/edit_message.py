@@ -19,6 +19,7 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.route_lookup import count_by_source_queue
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.undo.availability import check_undo
 from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
@@ -38,12 +39,14 @@ from dashboard.messages.actions.edited_replays import (
     build_edit_request,
     publish_edited_copy,
 )
+from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.forms.edit_message import EditMessageForm
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
+from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import find_selected_messages, read_param
 
 _TITLE = "Edit and replay"
@@ -90,6 +93,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
         try:
             if form.cleaned_data["remove_original"]:
+                _require_promised_undo(request, replay)
                 return redirect("pages:replay", start_audited_replay(actor, broker, replay).pk)
             publish_edited_copy(actor, broker, original, form.message, replay)
         except (ActionRefusedError, JobError) as error:
@@ -104,6 +108,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         "facts": _summarize_message(original, content),
         "form": form,
         "json_form": InvalidJsonForm(request.POST) if json_error else None,
+        "undo": build_undo_notice(rights, check_undo()),
         "problem": problem,
         "back_url": back_url,
         "queues": list_target_queue_names(broker.pk, vhost, original.queue),
@@ -112,6 +117,11 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
     return render(request, "messages/replays/edit.html", context, status=status)
+
+
+def _require_promised_undo(request: HttpRequest, replay: ReplayRequest) -> None:
+    if "expects_undo" in request.POST and not replay.job_spec.keeps_undo:
+        raise ActionRefusedError("Undo is no longer available, so nothing was sent. Submit again to replay without it.")
 
 
 def _summarize_message(original: OriginalMessage, content: Content) -> list[tuple[str, str]]:

@@ -34,7 +34,7 @@ from dashboard.common.confirmations.views import (
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.ids import parse_id
 from dashboard.messages.actions import replays, saved_header_edits, scans
-from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_confirmation import forecast_undo, preview_replay
 from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
 from dashboard.messages.forms.replay import ReplayForm
@@ -46,12 +46,13 @@ from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_
 from dashboard.messages.queries.replays.header_paths import parse_header_field_name
 from dashboard.messages.queries.replays.message_changes import build_message_changes
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
+from dashboard.messages.queries.replays.undo import UndoNotice, build_undo_notice
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
 from dashboard.messages.queries.selected import is_archive_requested, read_param
 from dashboard.messages.views.selection_actions import render_action_error
 
 _SALT: Final = "dry run summary"
-_SELECTION_PARAMS: Final = ("vhost", "name", "archived", "group", "digest", *SCAN_PARAMS)
+_SELECTION_PARAMS: Final = ("vhost", "name", "archived", "undo_of", "group", "digest", *SCAN_PARAMS)
 _LISTED_GROUPS: Final = 4
 
 
@@ -63,6 +64,7 @@ class _Preview:
     button: str
     prompt: ConfirmationPrompt
     checks: list[PreReplayCheck]
+    undo: UndoNotice | None
 
     @property
     def has_findings(self) -> bool:
@@ -95,7 +97,8 @@ class _ReplayDialog:
         self.away = away
         self.vhost = read_param(params, "vhost")
         self.queue = read_param(params, "name")
-        self.is_archive = is_archive_requested(params)
+        self.undo_of = parse_id(read_param(params, "undo_of"))
+        self.is_archive = bool(self.undo_of) or is_archive_requested(params)
         self.may_peek = self._rights.has_permission(Permission.PEEK, broker.pk, self.vhost)
         self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost)
         polled = find_queue(self._rights, broker.pk, self.vhost, self.queue, clock.now_ms())
@@ -117,6 +120,8 @@ class _ReplayDialog:
 
     @property
     def back_url(self) -> str:
+        if self.undo_of:
+            return reverse("pages:replay", args=[self.undo_of])
         if self.source.found:
             return self.source.found.back_url
         if self.is_archive:
@@ -206,6 +211,7 @@ class _ReplayDialog:
         return redirect("pages:replay", job.pk)
 
     def _build_preview(self, replay: ReplayRequest, reason: str = "") -> _Preview:
+        replay = replay.normalize(self._broker)
         if self._step == "try":
             report = replays.simulate_replay(self._actor, self._broker, replay)
         else:
@@ -217,12 +223,15 @@ class _ReplayDialog:
         prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
         target = replay.to_broker or self._broker
         checks = check_planned_replay(self._rights, target, replay.target_vhost, report, self.source.found)
-        return _Preview(replay, report, summary, button, replace(prompt, reason=reason, offers_new=False), checks)
+        undo = build_undo_notice(self._rights, forecast_undo(replay, report))
+        return _Preview(replay, report, summary, button, replace(prompt, reason=reason, offers_new=False), checks, undo)
 
     def _list_facts(self) -> list[tuple[str, str]]:
         if self.source.found:
             return self.source.found.facts
         facts = [("Archived from" if self.is_archive else "Queue", self.queue)]
+        if self.undo_of:
+            facts = [("Removed from", self.queue), ("Messages", f"The undo copies of job {self.undo_of}")]
         groups = self.form.selection.groups
         if self.may_peek and len(groups) <= _LISTED_GROUPS:
             titles = [find_group_title(self._broker.pk, self.vhost, self.queue, key) for key in groups]

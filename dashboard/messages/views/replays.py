@@ -77,6 +77,8 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
             if replay.job.state == JobState.RUNNING:
                 acting.pause_resume_or_cancel_replay(actor, replay.job, "pause")
             acting.disable_replay_protection(actor, replay.job)
+        if verb == "resume" and "skip_undo" in request.POST:
+            acting.disable_undo(actor, replay.job)
         job = acting.pause_resume_or_cancel_replay(actor, replay.job, verb)
     except (ActionRefusedError, JobError) as error:
         messages.warning(request, str(error))

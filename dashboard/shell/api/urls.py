@@ -38,6 +38,7 @@ from dashboard.messages.api import (
     queue_reads,
     replays,
     storage,
+    undo,
 )
 from dashboard.operations.api import operations, policies
 from dashboard.problems.api import expectations, group_resolution, system_problems
@@ -93,6 +94,7 @@ def build_api() -> NinjaAPI:
         access_trials.router,
         topology.router,
         replays.router,
+        undo.router,
         messages.router,
         failure_groups.router,
         queue_reads.router,

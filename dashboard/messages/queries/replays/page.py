@@ -36,6 +36,7 @@ from dashboard.messages.queries.replays.progress import (
     estimate_batch_time_spans,
 )
 from dashboard.messages.queries.replays.rate_chart import build_rate_chart
+from dashboard.messages.queries.replays.undo import UndoCard, build_undo_card
 from dashboard.messages.queries.replays.visible_replays import (
     Replay,
     can_pause_replay,
@@ -118,6 +119,7 @@ class ReplayPage:
     may_steer: bool
     may_send: bool
     cells: Cells
+    undo: UndoCard | None
 
     @property
     def state(self) -> tuple[str, str, str]:
@@ -158,6 +160,8 @@ class ReplayPage:
         elif self.replay.spec.target.is_archive and self.result.outcome is Outcome.SUCCEEDED:
             place = self.replay.job.broker_id or 0, self.replay.spec.vhost, self.replay.spec.queue
             step = "View the archived messages", get_archive_url(*place)
+        elif self.replay.spec.target.is_put_back and self.result.outcome is Outcome.SUCCEEDED:
+            step = "View the messages", self.target_messages_url
         elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
             step = "View the target queue", self.target_queue_url
         elif self.remaining_count or self.result.outcome is Outcome.INTERRUPTED:
@@ -194,6 +198,8 @@ class ReplayPage:
     def source_messages_url(self) -> str:
         """The URL of the source queue's messages, or "" if its broker was removed."""
         replay = self.replay
+        if replay.spec.undo_of is not None:
+            return reverse("pages:replay", args=[replay.spec.undo_of])
         build_url = get_archive_url if replay.spec.from_archive else build_dead_letters_url
         return build_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
 
@@ -266,7 +272,7 @@ class ReplayPage:
         """Return the data for live updates of the page."""
         job = self.replay.job
         notices = self.replay.stall_reason, self.no_worker, self.replay.status_message
-        result = self.result.outcome, self.result.detail, self.watch_status
+        result = self.result.outcome, self.result.detail, self.watch_status, self.undo.count if self.undo else 0
         shape = hash_static_content(
             job.state, job.asked, notices, result, job.counts, sorted(self.progress.outcomes.items())
         )
@@ -294,7 +300,7 @@ def build_replay_page(
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
     steps = tuple(_build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
     cells = _build_live_progress_values(replay, progress, steps)
-    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target.kind)
+    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
     return ReplayPage(
@@ -315,6 +321,7 @@ def build_replay_page(
         may_steer=can_pause_replay(rights, replay),
         may_send=can_resume_replay(rights, replay),
         cells=cells,
+        undo=build_undo_card(rights, replay, zone),
     )
 
 
@@ -322,6 +329,8 @@ def build_ledger_row(replay: Replay, message: LedgerMessage, zone: dt.tzinfo) ->
     word, icon, tone = OUTCOMES[message.outcome]
     if message.outcome is MessageOutcome.DELETED and replay.spec.target.is_archive:
         word = "Archived"
+    if message.outcome in {MessageOutcome.DELETED, MessageOutcome.SENT} and replay.spec.target.is_put_back:
+        word = "Put back"
     return LedgerRow(message, formats.to_datetime(message.written_ms, zone), word, icon, tone)
 
 
@@ -367,7 +376,7 @@ def _build_progress_steps_for_job(
 ) -> Iterable[ReplayStep]:
     """Yield the steps of a running job's progress bar, such as "Select", "Dry run" and "Replay"."""
     job, spec = replay.job, replay.spec
-    sends = spec.target.requires_publishing
+    sends = spec.target.is_for_consumers
     selected = "all messages" if spec.select.selects_all else "matching messages"
     if progress.expected is not None:
         selected = format_quantity(progress.expected, "message")
@@ -388,7 +397,8 @@ def _build_progress_steps_for_job(
     if progress.expected is not None and not testing:
         says = f"{formats.format_count(progress.processed_count)} of {formats.format_count(progress.expected)}"
     css = "is-todo" if testing else "is-now"
-    yield ReplayStep("Replay" if sends else get_action_verb(spec.target.kind).capitalize(), says, css, "page.step.4")
+    verb = "Put back" if spec.target.is_put_back else get_action_verb(spec.target.kind).capitalize()
+    yield ReplayStep("Replay" if sends else verb, says, css, "page.step.4")
     if sends:
         yield ReplayStep("Watch", "for new failures", "is-todo", "page.step.5")
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from brokers.jobs.models import JobState
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.spec import Target
 from brokers.messages.replay.state import load_state
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.text import formats
@@ -81,17 +82,26 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
         begun = f"{formats.isolate_bidi_text('; '.join(dict.fromkeys(titles)))}. {begun}"
     if not job.is_live:
         begun += ". The message was edited" if replay.spec.is_edited else ""
-        return f"{begun}. The messages came from the archive." if replay.spec.from_archive else f"{begun}."
+        return f"{begun}. The messages came from {_name_source(replay)}." if replay.spec.from_archive else f"{begun}."
     kind: str = replay.spec.target.kind
-    queue = formats.isolate_bidi_text(replay.spec.queue)
+    queue = _name_source(replay)
+    if replay.spec.target.is_put_back:
+        return f"{begun}. Messages are put back from {queue}."
     if kind == "nowhere":
         return f"{begun}. Messages are deleted from {queue}."
     if kind == "inbox":
         return f"{begun}. Messages are moved from {queue} to the archive."
-    source = "the archive" if replay.spec.from_archive else "the queue"
+    source = f"the {replay.spec.source_name}"
     if replay.spec.is_edited:
         return f"{begun}. The original is removed from {source} after the broker confirms the edited message."
     return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
+
+
+def _name_source(replay: Replay) -> str:
+    spec = replay.spec
+    if spec.undo_of is not None:
+        return f"the undo copies of job {spec.undo_of}"
+    return "the archive" if spec.from_archive else formats.isolate_bidi_text(spec.queue)
 
 
 def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str:
@@ -99,7 +109,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
 
     For an unfinished replay, describe how many messages would be left if it were canceled now.
     """
-    place = "the archive" if replay.spec.from_archive else formats.isolate_bidi_text(replay.spec.queue)
+    place = _name_source(replay)
     stays = progress.uncertain_delivery_count + progress.undelivered_count + progress.skipped_count
     if replay.job.is_live:
         waiting = progress.remaining_count
@@ -116,12 +126,12 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     return f"{remained}{more} {held}".strip()
 
 
-def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> list[Tile]:
+def build_count_tiles(progress: ReplayProgress, came_back: int, target: Target) -> list[Tile]:
     """Return the tiles that show a replay's message counts, in display order."""
     remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
     held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
-    if target in {"inbox", "nowhere"}:
-        word = "Archived" if target == "inbox" else "Deleted"
+    word = "Put back" if target.is_put_back else {"inbox": "Archived", "nowhere": "Deleted"}.get(target.kind, "Sent")
+    if not target.requires_publishing:
         removed = Tile("page.confirmed", word, "ok", "ok", "removed from the source")
         in_doubt = _build_tile_colored_if_nonzero(
             "page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.uncertain_delivery_count
@@ -139,7 +149,7 @@ def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> 
     why += "; still in the source"
     doubt = f"; {formats.format_count(arrived)} marked as delivered" if arrived else ""
     return [
-        Tile("page.confirmed", "Sent", "ok", "idle", "confirmed by RabbitMQ"),
+        Tile("page.confirmed", word, "ok", "idle", "confirmed by RabbitMQ"),
         _build_tile_colored_if_nonzero(
             "page.in_doubt",
             "In doubt",

@@ -1,0 +1,92 @@
+"""API endpoints for the undo copies of a replay or a deletion."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+from django.http import HttpRequest, HttpResponse
+from ninja import Router, Schema, Status
+from pydantic import Field
+
+from brokers.jobs.services import JobError
+from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.undo.erasure import list_follow_up_jobs
+from dashboard.accounts.api.auth import get_api_actor
+from dashboard.common.confirmations.api import Confirmable, PreviewOut
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, format_timestamp
+from dashboard.core.config.base_path import API_ROOT
+from dashboard.messages.actions import erase, put_back, replays
+from dashboard.messages.api.message_schemas import Deleted, Previewed
+from dashboard.messages.api.replay_schemas import ReplayItem, serialize_replay
+from dashboard.messages.api.replays import get_replay_or_404
+
+router = Router(tags=["replays"])
+_REPLAY = "/replays/{id:replay_id}"
+
+
+class UndoStatus(Schema):
+    """The undo copies that a job still has."""
+
+    copies: int
+    expires_at: Moment | None = Field(description="When the oldest copy expires.")
+    follow_up_ids: list[int] = Field(description="The jobs that used its copies or resolved its messages in doubt.")
+
+
+class Erasure(Confirmable):
+    """The confirmation for erasing a job's copies."""
+
+
+@router.get(f"{_REPLAY}/undo", operation_id="get_replay_undo", response=UndoStatus, summary="Count undo copies")
+def get_replay_undo(request: HttpRequest, replay_id: int) -> UndoStatus:
+    """Count a job's undo copies. To replay them, start a replay with `undo_of`."""
+    job = get_replay_or_404(request, replay_id).job
+    copies = summarize_undo_copies(job.pk)
+    return UndoStatus(
+        copies=copies.count,
+        expires_at=format_timestamp(copies.expires_ms),
+        follow_up_ids=[other.pk for other in list_follow_up_jobs(job)],
+    )
+
+
+@router.post(
+    f"{_REPLAY}/put-back",
+    operation_id="put_back_undo_copies",
+    response={201: ReplayItem},
+    summary="Put back undo copies",
+)
+def put_back_undo_copies(request: HttpRequest, response: HttpResponse, replay_id: int) -> Status[ReplayItem]:
+    """Start a job that returns a finished job's messages to their queue or the archive.
+
+    Requires the permission to replay. Each copy is used once, so a repeated call gets a 409.
+    """
+    try:
+        job = put_back.start_undo_put_back(get_api_actor(request), get_replay_or_404(request, replay_id).job)
+    except JobError as error:
+        raise ProblemError(409, error.detail) from error
+    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
+    return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
+
+
+@router.post(
+    f"{_REPLAY}/erase", operation_id="erase_replay_copies", response=Deleted | Previewed, summary="Erase a job's copies"
+)
+def erase_replay_copies(request: HttpRequest, replay_id: int, body: Erasure) -> Deleted | Previewed:
+    """Erase Warren's copies of the messages that a job and its follow-up jobs removed.
+
+    Requires the permission to purge, and either `expected_messages` or `confirmation`.
+    """
+    actor = get_api_actor(request)
+    job = get_replay_or_404(request, replay_id).job
+    if body.dry_run:
+        return Previewed(preview=PreviewOut.from_preview(actor, erase.preview_erasure(actor, job)))
+    return Deleted(deleted=erase.erase_job_copies(actor, job, body.to_consent(required=True)))
+
+
+@router.post(
+    f"{_REPLAY}/disable-undo", operation_id="disable_replay_undo", response=ReplayItem, summary="Continue without undo"
+)
+def disable_replay_undo(request: HttpRequest, replay_id: int) -> ReplayItem:
+    """Stop keeping undo copies for a paused job. Its existing copies stay. Then call `resume`."""
+    replays.disable_undo(get_api_actor(request), get_replay_or_404(request, replay_id).job)
+    return serialize_replay(get_replay_or_404(request, replay_id))

@@ -1,0 +1,89 @@
+"""What dialogs and a job's page show about undo."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import dataclass
+
+from django.urls import reverse
+
+from brokers.jobs.models import Job
+from brokers.messages.replay.spec import HOLD_NONE, parse_replay_spec
+from brokers.messages.undo.availability import UndoOffer
+from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.undo.erasure import list_follow_up_jobs
+from brokers.text import formats
+from dashboard.accounts.rights import Permission, Rights, Role
+from dashboard.messages.queries.replays.visible_replays import Replay, load_replays
+
+
+@dataclass(frozen=True, slots=True)
+class UndoNotice:
+    offer: UndoOffer
+    # Empty unless this user can solve a problem there.
+    settings_url: str
+
+
+@dataclass(frozen=True, slots=True)
+class UndoCard:
+    count: int
+    expires_at: dt.datetime | None
+    follow_ups: list[Replay]
+    replay_url: str
+    may_erase: bool
+
+
+def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | None:
+    if offer is None:
+        return None
+    has_link = offer.needs_administrator and rights.has_role(Role.ADMINISTRATOR)
+    return UndoNotice(offer, reverse("pages:message_storage") if has_link else "")
+
+
+def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard | None:
+    """Return None unless the job is a finished replay or deletion that handled messages."""
+    job = replay.job
+    target = replay.spec.target
+    if job.is_live or job.broker_id is None or target.is_archive or target.is_put_back:
+        return None
+    copies = summarize_undo_copies(job.pk)
+    if not copies.count and not any(map(replay.get_message_count, ("sent", "deleted", "in_doubt", "safety_copies"))):
+        return None
+    return UndoCard(
+        copies.count,
+        formats.to_datetime(copies.expires_ms, zone) if copies.expires_ms else None,
+        load_replays(rights, [other.pk for other in list_follow_up_jobs(job)]),
+        reverse("pages:replay_selection", args=[job.broker_id], query=_build_replay_params(replay)),
+        rights.has_permission(Permission.PURGE, job.broker_id, replay.spec.vhost),
+    )
+
+
+def describe_duplicate_risk(job: Job) -> str:
+    """Return the warning for using a job's undo copies, or "" if the job only deleted the messages."""
+    spec = parse_replay_spec(job.params)
+    if not spec.target.requires_publishing and spec.settles is None:
+        return ""
+    warning = (
+        f"These messages were already sent (job {job.pk}), and Warren can't recall them. If you replay them again, "
+        "consumers may process them twice."
+    )
+    return f"{warning} The copy is the original, without the edit." if spec.is_edited else warning
+
+
+def _build_replay_params(replay: Replay) -> dict[str, str]:
+    """Open the dialog with the job's own target."""
+    spec = replay.spec
+    target = spec.target
+    params = {"vhost": spec.vhost, "name": spec.queue, "undo_of": str(replay.job.pk)}
+    if not target.requires_publishing or replay.hides_target or replay.target is None or spec.is_edited:
+        return params
+    options = {
+        "to": target.kind,
+        "to_queue": target.queue,
+        "to_exchange": target.exchange,
+        "key": target.key,
+        "to_vhost": target.vhost,
+        "to_broker": target.broker_id,
+        "often": "on" if spec.hold_after == HOLD_NONE else "",
+    }
+    return params | {name: str(value) for name, value in options.items() if value}
