@@ -1,7 +1,9 @@
 """Compares replay speed with RabbitMQ's shovel.
 
 Messages are persistent, 512 bytes long, and carry the headers of the queue that they expired in. The ledger is enabled,
-and SQLite syncs each commit. The clock starts `--rest` seconds after the last message was dead-lettered. It stops at
+and SQLite syncs each commit. Versions that have undo keep undo copies, unless you pass `--no-undo`.
+
+The clock starts `--rest` seconds after the last message was dead-lettered. It stops at
 the replay's last confirm, or when the shovel's target has all messages.
 
 Runs alternate, and the median of each is reported. With `--latency`, the benchmark instead measures how soon 35 old
@@ -50,6 +52,8 @@ class Setup:
     runs: int
     latency: bool
     keep_routing_key: bool
+    undo: bool
+    from_archive: bool
 
     @property
     def to_move(self) -> int:
@@ -62,6 +66,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rest", type=float, default=1.0, help="use 8 for a queue that is already idle")
     parser.add_argument("--target-dead-letters", action="store_true", help="give the target a dead-letter exchange")
     parser.add_argument("--keep-routing-key", action="store_true", help="publish through a replay exchange")
+    parser.add_argument("--no-undo", action="store_true", help="keep no undo copies")
+    parser.add_argument("--from-archive", action="store_true", help="archive the messages before the clock starts")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--latency", action="store_true", help="time the first message of a small replay")
     add_against_argument(parser)
@@ -78,6 +84,8 @@ def run(options: argparse.Namespace) -> None:
         options.runs,
         options.latency,
         options.keep_routing_key,
+        not options.no_undo,
+        options.from_archive,
     )
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
         checkouts = list_checkouts(options.against, folder)
@@ -128,21 +136,30 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
 
     row = _get_or_add_broker(broker)
 
-    # Older versions can't keep the key, and ignore the field.
+    # Older versions can't keep the key or undo copies, and ignore these fields.
     target = msgspec.convert({"kind": "queue", "queue": "back", "keep_routing_key": setup.keep_routing_key}, Target)
     after_confirm_s = 0.0
 
     def run_replay(vhost: str) -> None:
         nonlocal after_confirm_s
-        job = start_replay(row, Spec(vhost=vhost, queue="dead", target=target, first=setup.to_move), "")
+        params = {"vhost": vhost, "queue": "dead", "inbox": setup.from_archive, "keeps_undo": setup.undo}
+        spec = msgspec.structs.replace(msgspec.convert(params, Spec), target=target, first=setup.to_move)
+        job = start_replay(row, spec, "")
         lease = worker._acquire_job_lease(job.pk)  # noqa: SLF001 - a worker of its own would be another process to measure
         assert lease is not None
         _run_profiled(lambda: worker.run_job(job.pk, lease, threading.Event()), on=profile)
         job.refresh_from_db()
         assert job.counts["sent"] == setup.to_move, vars(job)
+        if job.params.get("keeps_undo"):
+            from brokers.messages.undo.copies import summarize_undo_copies
+
+            assert summarize_undo_copies(job.pk).count == setup.to_move
         after_confirm_s = time.time() - job.ledger.aggregate(last=Max("settled_ms"))["last"] / 1000
 
-    seconds, cpu_s = _time_on_filled_queue(broker, setup, run_replay)
+    def archive(vhost: str) -> None:
+        worker.run_job_now(start_replay(row, Spec(vhost=vhost, queue="dead", target=Target("inbox")), "").pk)
+
+    seconds, cpu_s = _time_on_filled_queue(broker, setup, run_replay, archive if setup.from_archive else None)
     return (seconds if setup.latency else seconds - after_confirm_s), cpu_s
 
 
@@ -178,7 +195,9 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
     return _time_on_filled_queue(broker, setup, run_shovel)[0]
 
 
-def _time_on_filled_queue(broker: TestBroker, setup: Setup, run: Callable[[str], None]) -> tuple[float, float]:
+def _time_on_filled_queue(
+    broker: TestBroker, setup: Setup, run: Callable[[str], None], prepare: Callable[[str], None] | None = None
+) -> tuple[float, float]:
     """Fill a queue, call `run`, and return the seconds that it took and the CPU seconds of this process."""
     from benchmarks import dead_letters as made
     from brokers.rabbitmq.amqp.fields import Field
@@ -192,6 +211,8 @@ def _time_on_filled_queue(broker: TestBroker, setup: Setup, run: Callable[[str],
                 arguments.append((b"x-dead-letter-exchange", Field("S", b"amq.fanout")))
             connection.channel().declare_queue(b"back", tuple(arguments))
         made.expire_into_dead_letter_queue(broker, vhost, made.generate_bodies(setup.count, _SIZE, copies=0))
+        if prepare:
+            prepare(vhost)
         if setup.latency:
             return _time_first_message(broker, vhost, setup, run), 0.0
         time.sleep(setup.rest_s)
