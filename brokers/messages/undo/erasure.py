@@ -9,9 +9,11 @@ from brokers.jobs.models import Job, JobAttachment
 from brokers.messages.archive.segments import delete_segments
 from brokers.messages.errors import ReplayError
 from brokers.messages.models import ReplayEdit
+from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.safety_copies import delete_safety_copies, get_safety_copies
+from brokers.messages.scans.erasure import erase_from_scans
 from brokers.messages.undo.copies import get_undo_segments, summarize_undo_copies
 
 
@@ -58,8 +60,13 @@ def count_copies(job_ids: Sequence[int]) -> CopyCounts:
 
 def erase_copies(job: Job) -> None:
     """Call this outside a transaction. After an interruption, it can be repeated. Raises MessagesError."""
+    spec = parse_replay_spec(job.params)
     job_ids = list_jobs_to_erase(job)
     safety_copies = get_safety_copies().filter(job__in=job_ids)
+    digests = {line.entry.digest for pk in job_ids for line in ledger.iter_logged_messages(pk, ledger.LEFT)}
+    digests.update(map(bytes, safety_copies.values_list("digest", flat=True)))
+    if job.broker_id is not None:
+        erase_from_scans(job.broker_id, spec.vhost, spec.queue, digests)
     delete_safety_copies(safety_copies)
     ReplayEdit.objects.filter(job__in=job_ids).delete()
     JobAttachment.objects.filter(job__in=job_ids).delete()
