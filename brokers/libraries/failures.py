@@ -103,6 +103,8 @@ def restore_original_exchange(origin: Origin, message: Message) -> Origin:
 
 
 def _choose_origin(message: Message, *, with_history: bool) -> Origin | None:
+    if ORIGIN_HEADERS.isdisjoint(message.headers) and DEATHS not in message.headers:
+        return find_library_record(message)
     headers = {name: value for name, value in message.headers.items() if name in ORIGIN_HEADERS}
     is_history = with_history and DEATH not in headers and DEATHS in message.headers
     if is_history:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
 from brokers.libraries.base import (
@@ -22,6 +23,11 @@ def _read_origin(message: Message) -> Origin | None:
     exchange, key = message.get_bytes(_EXCHANGE), message.get_bytes(_KEY)
     if _EXCHANGE not in message.headers or max(len(exchange), len(key)) > 255:
         return None
+    return _build_origin(exchange, key)
+
+
+@lru_cache(maxsize=256)
+def _build_origin(exchange: bytes, key: bytes) -> Origin:
     return Origin(exchange, (key,), "", "")
 
 

@@ -32,6 +32,7 @@ _MAX_KEY_FIELD_TEXT: Final = 120
 SEPARATOR: Final = ", "
 # The field that holds the exception message.
 ERROR: Final = "error"
+_LONG_TEXT: Final = 40
 _ASCII: Final = bytes(range(0x80))
 _MAX_MESSAGE: Final = 500
 _REPLAYS_HEADER: Final = frozenset({REPLAYS})
@@ -89,7 +90,13 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     }
     metadata = _list_metadata_fields(masked, shown_route)
     fields |= {name: text[:MAX_VALUE_TEXT] for name, text in metadata if MASK not in text}
-    text = _build_search_text(content, [group.title, *fields.values()])
+    # A long ASCII header, such as a stack trace, is in the message as it is. Searching for it would be slow.
+    shown = [
+        text
+        for name, text in fields.items()
+        if len(text) < _LONG_TEXT or not (name.startswith("header.") and text.isascii())
+    ]
+    text = _build_search_text(content, [group.title, *shown])
     body_fields = list(islice(content.iter_body_fields(), _MAX_VALUES + 1))
     fields |= _join_repeated_fields(body_fields)
     identity = fields.get("property.message_id", "").encode() + message.body

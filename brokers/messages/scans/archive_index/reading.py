@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from django.db.models import QuerySet
 
 from brokers.content.decoding.values import MAX_BYTES
+from brokers.large_tables import Unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive_storage import get_stored_messages
@@ -47,6 +48,13 @@ def get_readable_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
     rows = get_stored_messages().filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
     unreadable = list_unreadable_keys(scan)
     return rows.exclude(segment__key__in=unreadable) if unreadable else rows
+
+
+def list_ids_after(stored: QuerySet[ArchivedMessage], last_id: int, limit: int) -> list[int]:
+    """Try a short range first, so that each step through a long backlog doesn't sort all of it."""
+    ids = stored.filter(pk__gt=last_id).order_by(Unindexed("pk")).values_list("pk", flat=True)
+    near = list(ids.filter(pk__lte=last_id + 10 * limit)[:limit])
+    return near if len(near) == limit else list(ids[:limit])
 
 
 def iter_archived_messages(ids: Sequence[int]) -> Iterator[LoadedMessage | None]:

@@ -17,7 +17,7 @@ from brokers.messages.scans.archive_index.arrivals import Analyzer
 from brokers.messages.scans.archive_index.departures import Departures
 from brokers.messages.scans.archive_index.editor import REPLACED_KEPT_MS, IndexEditor
 from brokers.messages.scans.archive_index.group_totals import GROWTH_MS, GroupTotals, update_growth
-from brokers.messages.scans.archive_index.reading import get_readable_messages, list_unreadable_keys
+from brokers.messages.scans.archive_index.reading import get_readable_messages, list_ids_after, list_unreadable_keys
 from brokers.messages.scans.archive_index.variant_update import assign_new_variants, learn_variants
 from brokers.messages.scans.extract import get_analysis_version
 from brokers.messages.scans.group_rows import OTHER
@@ -59,8 +59,7 @@ class _Step:
         newer: list[int] = []
         has_added_all = is_analyzed = self._analyze_outdated_block(analyzer)
         if is_analyzed:
-            last_id = self._manifest.last_id
-            newer += stored.filter(pk__gt=last_id).order_by("pk").values_list("pk", flat=True)[:STEP_MESSAGES]
+            newer = list_ids_after(stored, self._manifest.last_id, STEP_MESSAGES)
             has_added_all = analyzer.add_messages(lacking + newer, STEP_MESSAGES)
             assign_new_variants(editor, analyzer.arrivals, analyzer.extended_blocks)
         self._save(analyzer, self._version if is_analyzed else "")
