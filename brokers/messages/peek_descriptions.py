@@ -135,9 +135,10 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
         details.append(_GUARDS[plan.guard])
     details += [_NOTES[note].format(**values) for note in plan.notes]
     if requires_raised_limit(facts):
-        label = _SAFE_WITH_POLICY if plan.changes.order else label
         if not facts.may_write_policies:
             details.append("A policy would make peeking safe, but Warren can’t set one without the policymaker tag.")
+        elif label == SAFE:
+            label = _SAFE_WITH_POLICY
     return PeekDescription(title, " ".join(details), label)
 
 

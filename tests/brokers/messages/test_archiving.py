@@ -67,7 +67,7 @@ def test_messages_over_the_delivery_limit_can_be_archived(broker: TestBroker, vh
     here = register_test_broker(broker)
     if broker.release >= (4, 3):
         with pytest.raises(PeekRefusedError) as refused:
-            peeking.peek_queue(here, vhost, "dlq", 10)
+            peeking.peek_queue(here, vhost, "dlq", 10, allow_policy=False)
         assert refused.value.plan.method is PeekMethod.ARCHIVE
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 3
     assert list_archived_bodies() == [b"0", b"1", b"2"]

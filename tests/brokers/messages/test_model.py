@@ -113,7 +113,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
 
     @rule(count=st.integers(1, 60), accident=ACCIDENTS)
     def peek(self, count, accident):
-        self.survive(lambda: peeking.peek_queue(self.row, "/", "dead", count), accident)
+        self.survive(lambda: peeking.peek_queue(self.row, "/", "dead", count, allow_policy=bool(count % 2)), accident)
 
     @rule(count=st.integers(1, 60), accident=ACCIDENTS)
     def archive(self, count, accident):

@@ -189,5 +189,7 @@ def test_new_quorum_queue_can_be_peeked_before_it_is_polled(broker, vhost, amqp)
     broker.api("PUT", f"policies/{vhost}/route", {"pattern": "^orders$", "definition": route})
     # On 4.3, a message can arrive in the dead-letter queue over its delivery limit.
     expected = PeekMethod.ARCHIVE if broker.release >= (4, 3) else PeekMethod.RETURN
-    assert plan_peek(row, vhost, "failed", 5)[1].method is expected
-    assert [message.raw.body for message in peek_queue(row, vhost, "orders", 5).messages] == [b"hello"]
+    assert plan_peek(row, vhost, "failed", 5, allow_policy=False)[1].method is expected
+    assert [message.raw.body for message in peek_queue(row, vhost, "orders", 5, allow_policy=False).messages] == [
+        b"hello"
+    ]

@@ -75,9 +75,9 @@ def test_repeated_peeks_have_the_predicted_effects(
     returns = (limit or 20) if counted and broker.release < (4, 3) else None
     counts = 0
     for number in range(PEEKS if returns is None else min(returns, PEEKS)):
-        plan = plan_peek(here, vhost, "dlq", 12)[1]
+        plan = plan_peek(here, vhost, "dlq", 12, allow_policy=False)[1]
         assert plan.returns_left == (None if returns is None else returns - number)
-        found = peeking.peek_queue(here, vhost, "dlq", 12)
+        found = peeking.peek_queue(here, vhost, "dlq", 12, allow_policy=False)
         assert [one.raw.body for one in found.messages] == BODIES[:12]
         assert [one.position for one in found.messages] == list(range(1, 13))
         assert {one.redelivered for one in found.messages} == {number > 0}
@@ -86,7 +86,7 @@ def test_repeated_peeks_have_the_predicted_effects(
         counts += found.side_effects.delivery_count
     if returns is not None and returns < PEEKS:
         with pytest.raises(PeekRefusedError) as refused:
-            peeking.peek_queue(here, vhost, "dlq", 12)
+            peeking.peek_queue(here, vhost, "dlq", 12, allow_policy=False)
         assert refused.value.plan.archive_reason is ArchiveReason.NO_RETURNS_LEFT
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         _, there = receive_unacked(connection, "dlq", len(BODIES))
@@ -98,7 +98,7 @@ def test_peeking_at_a_stream_changes_nothing(broker: TestBroker, vhost: str) -> 
         declare_and_fill(connection, "log", BODIES, ((b"x-queue-type", string_field("stream")),))
     here = register_test_broker(broker)
     for _ in range(PEEKS // 10):
-        found = peeking.peek_queue(here, vhost, "log", 12, 2)
+        found = peeking.peek_queue(here, vhost, "log", 12, 2, allow_policy=False)
         assert [(one.offset, one.raw.body) for one in found.messages] == list(enumerate(BODIES))[2:14]
         assert not found.side_effects.redelivered
 
@@ -111,7 +111,7 @@ def test_large_peek_requeues_messages_in_order(broker: TestBroker, vhost: str, q
     here = register_test_broker(broker)
     register_queue(here, vhost, "dlq")
     for wanted in (2400, 700, 2500):
-        found = peeking.peek_queue(here, vhost, "dlq", wanted)
+        found = peeking.peek_queue(here, vhost, "dlq", wanted, allow_policy=False)
         assert [one.raw.body for one in found.messages] == bodies[:wanted]
     assert not broker.api("GET", f"policies/{vhost}")
 

@@ -80,7 +80,7 @@ def test_peek_ignores_an_outdated_delivery_limit(broker: TestBroker, vhost: str)
         hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, None)
         _wait_for_reported_limit(broker, vhost, 1_000_000)
     with pytest.raises(PeekRefusedError) as refused:
-        peeking.peek_queue(here, vhost, "dlq", 10)
+        peeking.peek_queue(here, vhost, "dlq", 10, allow_policy=False)
     assert refused.value.plan.method is PeekMethod.ARCHIVE
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         assert connection.channel().fetch_queue_counts(b"dlq")[0] == 3
@@ -100,7 +100,7 @@ def test_peek_loses_nothing_right_after_limit_is_lowered(broker: TestBroker, vho
     broker.api("PUT", f"policies/{vhost}/limit", {**limited, "definition": {"delivery-limit": 2}})
     here = register_test_broker(broker)
     with suppress(PeekRefusedError):
-        peeking.peek_queue(here, vhost, "dlq", 2)
+        peeking.peek_queue(here, vhost, "dlq", 2, allow_policy=False)
     with connect(address, "Warren tests") as connection:
         left = receive_unacked(connection, "dlq", 2 - ArchivedMessage.objects.count())[1]
     assert [*map(read_body, ArchivedMessage.objects.all()), *(one.body for one in left)] == [b"0", b"1"]

@@ -94,7 +94,7 @@ class Features:
     def peek(self) -> None:
         self.shop.dead_letter([b"1", b"2"])
         seen: list[peeking.PeekedMessage] = []
-        peeking.peek_queue(self.row, self.vhost, "dead", 2, each=seen.append)
+        peeking.peek_queue(self.row, self.vhost, "dead", 2, each=seen.append, allow_policy=False)
         assert len(seen) == 2
         assert len(archiving.archive_messages(self.row, self.vhost, "dead", 1, "").ids) == 1
         assert self.api.status(f"{self.queues}/dead/messages?confirm=dead", "DELETE") == 200

@@ -7,8 +7,13 @@ import pytest
 from brokers import clock
 from brokers.messages.queue_lock import release_abandoned_locks
 from brokers.messages.read_decision import decide_read
+from brokers.rabbitmq.structs import Policy
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.operations.queries.policies.preview import preview_policy_effects
+from dashboard.operations.queries.policies.reading import fetch_policies
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in
@@ -49,6 +54,12 @@ def test_later_policy_changes_are_reported_and_copied(incident):
     assert NAME not in incident.fetch_policies()
     assert incident.post(url).json()["entry"]
     assert incident.post(url).json()["entry"] is None
+
+    rights = get_command_line_actor().rights
+    policies = fetch_policies(rights, incident.broker, *list_broker_states(rights, clock.now_ms()), incident.vhost)
+    edited = Policy(vhost=incident.vhost, name="defaults", pattern=".*", apply_to="all", definition={"max-length": 5})
+    unaffected = preview_policy_effects(policies, edited, operator=False)[-1]
+    assert (unaffected.names, "will keep a copy" in unaffected.title) == ("dead", True)
 
     incident.set_policy("defaults", {"max-length": 5})
     assert "differs from defaults, which it overrides: max-length, overflow" in open_notice(incident).text
