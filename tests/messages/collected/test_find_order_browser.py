@@ -22,11 +22,11 @@ from tests.support.outcomes import Application
 from tests.support.scans import generate_spring_failures
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow]
+pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 
 FULL_SIZE = 40_000
 TOTAL = int(os.environ.get("WARREN_TEST_DEAD_LETTERS", FULL_SIZE))
-PATIENCE_S = 600
+PATIENCE_S = 240
 COUNT_CLICKS = "addEventListener('mousedown', () => sessionStorage.clicks = +(sessionStorage.clicks ?? 0) + 1, true)"
 
 

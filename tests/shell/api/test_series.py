@@ -91,6 +91,7 @@ def test_series_defaults_to_all_metrics_except_counters(admin: Api, shop: Broker
     # Tables keep the order of the first release.
     expected.sort(key=["uncounted", "statistics_interval", "probe_time", "probe_failed"].__contains__)
     expected.sort(key=["tentative", "route_rate", "failure_state", "failure_ratio", "nack_rate"].__contains__)
+    expected.sort(key=lambda name: name.startswith("collected"))
     assert list(series(admin, shop, kind=kind.value, **place)["values"]) == expected
 
 
