@@ -13,6 +13,7 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.clock import DAY_MS
+from brokers.jobs.models import Job
 from brokers.messages.models import (
     ArchivedMessage,
     FailureGroup,
@@ -23,6 +24,8 @@ from brokers.messages.models import (
     ScanBaseline,
     ScanGroup,
 )
+from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.spec import REPLAY
 from brokers.messages.scans.signals import Arrival
 
 # After this time, the groups of an expired scan are deleted, and would look new.
@@ -85,9 +88,8 @@ def update_group_states(scan: Scan) -> None:
     _restore_resolved_states(unclassified)
     groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
     if before := ScanBaseline.objects.filter(**place).first():
-        put_back = ArchivedMessage.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
         is_continuous = before.is_complete and (before.is_empty or scan.previous_ms == before.scanned_ms)
-        comparison = _Comparison(scan, before, is_continuous and not put_back.exists())
+        comparison = _Comparison(scan, before, is_continuous and not _were_messages_put_back(scan, before.scanned_ms))
         for scanned in groups:
             _update_state(scanned, comparison)
     # A group that is only in the archive can still be new when it appears in the queue.
@@ -133,3 +135,13 @@ def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:
         if has_leftovers or comparison.has_failed_since(scanned, group.state_ms):
             since_ms = max(replayed_ms, comparison.estimate_start_ms(scanned))
             group.change_state(GroupState.REOPENED, since_ms, GroupEvent.Kind.REOPENED)
+
+
+def _were_messages_put_back(scan: Scan, since_ms: int) -> bool:
+    """Archived messages and undo copies that return to their queue look like new arrivals."""
+    archived = ArchivedMessage.objects.filter(broker=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+    jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue))
+    return (
+        archived.filter(place=Place.PUT_BACK, left_ms__gte=since_ms).exists()
+        or jobs.exclude(ended_ms__lt=since_ms).filter(counts__put_back__gt=0).exists()
+    )
