@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import dropwhile
 from typing import Any, TypeVar
 
 from django.db import connection
 from django.db.models import Func, Model, Q, QuerySet
+from django.db.models.expressions import RawSQL
 from django.db.models.lookups import In
 
 Row = TypeVar("Row")
@@ -29,6 +30,12 @@ class Unindexed(Func):
 def match_unindexed(field: str, *values: object) -> Q:
     """Match any of the values, and let the query's other conditions or its order choose the index."""
     return Q(In(Unindexed(field), values))
+
+
+def match_ids(ids: Collection[int]) -> Q:
+    """Write primary keys into the query. Django is slow with many parameters, and SQLite limits their number."""
+    listed = ",".join(f"{pk:d}" for pk in ids)
+    return Q(pk__in=RawSQL(listed, ()) if ids else [])  # noqa: S611 - only integers
 
 
 def iter_in_pages(rows: QuerySet[Any, Row], size: int) -> Iterator[Row]:

@@ -10,6 +10,7 @@ from django.db.models import QuerySet
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
+from brokers.large_tables import match_ids, match_unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.place_field import SEALED_PLACES
@@ -175,8 +176,9 @@ def _iter_loaded_batches(ids: Sequence[int], max_count: int) -> Iterator[list[Ar
 
 def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:
     """Mark archived messages as being sent, and return the IDs of those claimed. Lock the queue's keys first."""
-    messages = ArchivedMessage.objects.filter(pk__in=ids)
-    if messages.filter(place=Place.HERE).update(place=Place.LEAVING, job=job) == len(ids):
+    messages = ArchivedMessage.objects.filter(match_ids(ids))
+    available = messages.filter(match_unindexed("place", Place.HERE, SEALED_PLACES[Place.HERE]))
+    if available.update(place=Place.LEAVING, job=job) == len(ids):
         return set(ids)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 

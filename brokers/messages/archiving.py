@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from functools import cache
 
 from django.db.models import QuerySet
-from django.db.models.expressions import RawSQL
 
+from brokers.large_tables import match_ids
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archiver import Archiver, ArchiveResult
@@ -90,9 +90,7 @@ def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[
 
 
 def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
-    # SQLite limits the number of parameters, so these integers are written into the query.
-    listed = ",".join(f"{pk:d}" for pk in ids)
-    return messages.filter(pk__in=RawSQL(listed, ())) if ids else messages.none()  # noqa: S611
+    return messages.filter(match_ids(ids))
 
 
 def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:

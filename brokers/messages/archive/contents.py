@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers import clock
+from brokers.large_tables import match_ids
 from brokers.messages.archive import segments
 from brokers.messages.archive.signals import archive_changed
 from brokers.messages.errors import MessageGoneError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveSegment, Place
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, Place
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 NO_PLAIN_CONTENT: Final = {"plain_exchange": b"", "plain_routing_key": b"", "plain_properties": b"", "plain_body": b""}
@@ -71,26 +72,32 @@ def erase_messages(
     If `place` is None, the rows are deleted too. A message that another process claims meanwhile is skipped.
     Raises ArchiveUnreadableError if only a part of an unreadable segment is selected.
     """
-    changes = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **build_erased_columns(), **changes}
     count = 0
-    for (broker_id, vhost, queue), places in _plan_batches(messages, only_from):
+    for queue, places in _plan_batches(messages, only_from):
         with transaction.atomic():
-            segments.lock_keys(broker_id, vhost, queue)
-            locked = ArchivedMessage.objects.filter(pk__in=places).order_by("pk").select_for_update()
-            positions = {
-                pk: (segment_id, slot)
-                for pk, current, segment_id, slot in locked.values_list("pk", "place", "segment", "slot")
-                if current == places[pk]
-            }
-            rows = ArchivedMessage.objects.filter(pk__in=positions)
-            if place is None:
-                rows.delete()
-            else:
-                rows.update(place=place, **changes)
-            _erase_from_segments(positions.values())
-            archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=queue)
-        count += len(positions)
+            count += erase_batch(queue, places, place, by_whom, **changes)
     return count
+
+
+def erase_batch(queue: _Queue, places: Mapping[int, str], place: Place | None, by_whom: str, **changes: object) -> int:
+    """Erase one queue's messages in the caller's transaction. `places` has each one's expected place, by ID."""
+    keys = segments.lock_keys(*queue)
+    locked = ArchivedMessage.objects.filter(match_ids(places)).order_by("pk").select_for_update()
+    positions = {
+        pk: (segment_id, slot)
+        for pk, current, segment_id, slot in locked.values_list("pk", "place", "segment", "slot")
+        if current == places[pk]
+    }
+    rows = ArchivedMessage.objects.filter(match_ids(positions))
+    if place is None:
+        rows.delete()
+    else:
+        departure = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **build_erased_columns()}
+        rows.update(place=place, **(departure | changes))
+    _erase_from_segments(positions.values(), keys)
+    broker_id, vhost, name = queue
+    archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=name)
+    return len(positions)
 
 
 def build_erased_columns() -> dict[str, object]:
@@ -116,12 +123,12 @@ def _plan_batches(
     return batches
 
 
-def _erase_from_segments(positions: Iterable[tuple[int | None, int | None]]) -> None:
+def _erase_from_segments(positions: Iterable[tuple[int | None, int | None]], keys: list[ArchiveKey]) -> None:
     slots: defaultdict[int, list[int]] = defaultdict(list)
     for segment_id, slot in positions:
         if segment_id is not None and slot is not None:
             slots[segment_id].append(slot)
     used = set(ArchivedMessage.objects.filter(segment__in=slots).values_list("segment", flat=True).distinct())
-    for segment_id in slots.keys() & used:
-        segments.erase_slots(segment_id, slots[segment_id])
-    segments.delete_segments(ArchiveSegment.objects.filter(pk__in=slots.keys() - used))
+    segments.erase_locked_slots({segment_id: slots[segment_id] for segment_id in slots.keys() & used})
+    if unused := slots.keys() - used:
+        segments.delete_locked_segments(unused, keys)

@@ -6,13 +6,13 @@ can't overwrite each other's erasures. Readers need no lock.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.db import transaction
-from django.db.models import Exists, OuterRef, QuerySet
+from django.db.models import QuerySet
 
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import ArchiveUnreadableError
@@ -79,16 +79,29 @@ def erase_slots(segment_id: int, erased: Collection[int]) -> None:
     current = ArchiveSegment.objects.filter(pk=segment_id)
     for place in current.values_list("key__broker_id", "key__vhost", "key__queue"):
         lock_keys(*place)
-    segment = current.select_related("key").first()
-    if segment is None:
-        return
-    slots = _unseal_slots(segment)
-    for slot in erased:
-        slots[slot] = None
-    if any(slots):
-        current.update(**_seal_slots(segment.key, slots))
-    else:
-        delete_segments(current)
+    erase_locked_slots({segment_id: erased})
+
+
+def erase_locked_slots(erased: Mapping[int, Collection[int]]) -> None:
+    """Like `erase_slots`, for several segments by ID. The caller has locked their keys."""
+    for segment_id, positions in erased.items():
+        current = ArchiveSegment.objects.filter(pk=segment_id)
+        for segment in current.select_related("key"):
+            slots = _unseal_slots(segment)
+            for slot in positions:
+                slots[slot] = None
+            if any(slots):
+                current.update(**_seal_slots(segment.key, slots))
+            else:
+                delete_locked_segments([segment_id], [segment.key])
+
+
+def delete_locked_segments(ids: Collection[int], keys: Sequence[ArchiveKey]) -> None:
+    """Delete segments, and those of the locked keys that become unused."""
+    ArchiveSegment.objects.filter(pk__in=ids).delete()
+    for key in keys:
+        if not ArchiveSegment.objects.filter(key=key.pk).exists():
+            ArchiveKey.objects.filter(pk=key.pk).delete()
 
 
 def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
@@ -98,11 +111,9 @@ def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
         is_finished = False
         while not is_finished:
             with transaction.atomic():
-                keys = [key.pk for key in lock_keys(*place)]
+                keys = lock_keys(*place)
                 counts = dict(segments.filter(key__in=keys).values_list("pk", "count")[:_DELETED_AT_ONCE])
-                ArchiveSegment.objects.filter(pk__in=counts).delete()
-                is_used = Exists(ArchiveSegment.objects.filter(key=OuterRef("pk")))
-                ArchiveKey.objects.filter(~is_used, pk__in=keys).delete()
+                delete_locked_segments(counts, keys)
             count += sum(counts.values())
             is_finished = len(counts) < _DELETED_AT_ONCE
     return count

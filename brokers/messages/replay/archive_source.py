@@ -9,11 +9,11 @@ from functools import lru_cache
 from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
+from brokers.large_tables import match_ids
 from brokers.messages import archive_storage
 from brokers.messages.archive import segments
-from brokers.messages.archive.contents import erase_messages, load_contents, read_content
+from brokers.messages.archive.contents import erase_batch, load_contents, read_content
 from brokers.messages.archive_notes import Doubt, read_doubt
-from brokers.messages.archiving import filter_by_ids
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.batch import ReplayMessage, SourceMessage
@@ -44,6 +44,7 @@ class ArchiveSource(StoredSource):
     def __init__(self, job: Job, spec: Spec, rows: QuerySet[ArchivedMessage], attachment: Attachment) -> None:
         super().__init__(spec)
         self._job = job
+        self._queue = (job.broker_id or 0, spec.vhost, spec.queue)
         # Don't retry messages that this job has already failed to send.
         self._rows = rows.exclude(job_id=job.pk)
         self._digests = {*attachment.digests, *map(bytes.fromhex, spec.select.digests)}
@@ -66,12 +67,13 @@ class ArchiveSource(StoredSource):
             yield list(self._load_messages(ids))
 
     def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
-        segments.lock_keys(self._job.broker_id or 0, self.spec.vhost, self.spec.queue)
+        segments.lock_keys(*self._queue)
         ours = archive_storage.claim_messages_for_sending([message.archive_id for message in messages], self._job)
         return [message.archive_id in ours for message in messages]
 
     def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
-        erase_messages(_get_rows([message.archive_id for message in messages]), place, self._job.by_whom)
+        claimed = dict.fromkeys([message.archive_id for message in messages], Place.LEAVING)
+        erase_batch(self._queue, claimed, place, self._job.by_whom)
 
     def release(self, messages: Sequence[ReplayMessage]) -> None:
         unsent = [message.source.archive_id for message in messages if message.outcome is MessageOutcome.INTENT]
@@ -116,7 +118,7 @@ class ArchiveSource(StoredSource):
 
 
 def _get_rows(ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
-    return filter_by_ids(ArchivedMessage.objects.all(), ids)
+    return ArchivedMessage.objects.filter(match_ids(ids))
 
 
 def row_to_delivery(row: ArchivedMessage) -> Delivery:
