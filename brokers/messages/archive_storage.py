@@ -81,6 +81,7 @@ def insert_messages(
     ttl_ms: int | None = None,
     digests: Sequence[bytes] = (),
     reader: ContentReader | None = None,
+    is_put_back: bool = False,
 ) -> list[int]:
     """Store messages regardless of the size limit, and return their IDs only after they have been written to disk.
 
@@ -112,7 +113,8 @@ def insert_messages(
         ids = sorted(ArchivedMessage.objects.filter(segment__in=written).values_list("pk", flat=True))
         if ids and place is Place.HERE:
             where = {"broker_id": broker.pk, "vhost": vhost, "queue": queue}
-            messages_stored.send(ArchivedMessage, ids=ids, messages=messages, **where)
+            if not is_put_back:
+                messages_stored.send(ArchivedMessage, ids=ids, messages=messages, **where)
             archive_changed.send(ArchivedMessage, is_append=True, **where)
     return ids
 

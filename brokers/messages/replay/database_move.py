@@ -86,7 +86,9 @@ class _DatabaseMove:
         job = self._running.job
         spec = self._spec
         notes = [self._build_note(message) for message in batch]
-        ids = insert_messages(self._broker, spec.vhost, spec.queue, [one.raw for one in batch], job.by_whom, notes)
+        ids = insert_messages(
+            self._broker, spec.vhost, spec.queue, [one.raw for one in batch], job.by_whom, notes, is_put_back=True
+        )
         ArchivedMessage.objects.filter(pk__in=ids).update(acknowledged=True, job=job)
 
     def _build_note(self, message: SourceMessage) -> ArchiveNote:

@@ -275,10 +275,10 @@ def test_unarchived_messages_keep_their_order_and_properties(
 
 def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, vhost: str, address: Address) -> None:
     with connect(address, "Warren tests") as connection:
-        declare_and_fill(connection, "work", [b"1"])
+        declare_and_fill(connection, "work", [])
         here = register_test_broker(broker)
-        archiving.archive_messages(here, vhost, "work", 1, "ada")
-        ArchivedMessage.objects.update(exchange=b"amq.topic", routing_key=b"order.created")
+        routed = Delivery(1, False, b"amq.topic", b"order.created", b"\0\0", b"1")
+        archive_storage.insert_messages(here, vhost, "work", [routed], "ada")
         assert put_back(here, vhost, "work", ArchivedMessage.objects.all()) == 1
         _, (message,) = receive_unacked(connection, "work", 1)
     assert (message.exchange, message.routing_key) == (b"", b"work")

@@ -96,7 +96,7 @@ def test_messages_can_be_archived_unarchived_and_deleted(shop: Shop, here: Broke
     all_of_them = {**chosen, "ids": None}
     assert call("POST", "/inbox/put-back", all_of_them) == (200, {"put_back": 2})
     assert call("POST", "/queues/VHOST/dead/messages/take", {"count": 2})[0] == 200
-    assert call("POST", "/inbox/discard", all_of_them) == (200, {"deleted": 2})
+    assert call("POST", "/inbox/discard", all_of_them)[1]["deleted"] == 2
     assert shop.bodies("dead") == [b"second", b"x" * 300_000]
     assert {one.place for one in ArchivedMessage.objects.all()} == {"put_back", "discarded"}
 

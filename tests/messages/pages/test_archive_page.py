@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
+from brokers.jobs.models import Job
 from brokers.messages import archiving
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
@@ -14,7 +15,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.archive import read_body
 from tests.support.builders import make_user
-from tests.support.messages import Shop
+from tests.support.messages import Shop, run_job_inline
 from tests.support.pages import Page, read_html
 from tests.support.scans import scan_queue
 
@@ -56,7 +57,9 @@ def test_deleting_requires_typing_the_queue_name(here: Broker, vhost: str, shop:
 
 def test_archived_messages_can_be_returned_to_their_queue(here: Broker, vhost: str, shop: Shop) -> None:
     page = Page.open(archive_and_sign_in(here, vhost), build_url(here, vhost))
-    assert "No archived messages are left" in page.follow("Put back 9…").press("Put back").text
+    page.follow("Put back 9…").press("Put back")
+    run_job_inline(Job.objects.get(kind="replay"))
+    assert "No archived messages are left" in Page.open(page.client, page.address).text
     shop.wait("dead", 9)
     assert scan_queue(here, vhost).groups.count() == here.failure_groups.count() == 2
     assert "3 put back" in page.follow("CardRefused: card … is not valid").text

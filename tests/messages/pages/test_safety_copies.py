@@ -80,7 +80,7 @@ def test_api_keeps_copies_apart(here: Broker, vhost: str, call: Call) -> None:
     everything = {"vhost": vhost, "queue": "dead", "ids": None}
     copies = everything | {"safety_copies": True}
     assert call("GET", listing)[1]["items"] == []
-    assert call("POST", "/inbox/discard", everything) == (200, {"deleted": 0})
+    assert call("POST", "/inbox/discard", everything) == (200, {"deleted": 0, "replay_id": None})
     assert call("GET", f"{listing}&safety_copies=true", user=viewer)[0] == 403
     assert call("POST", "/inbox/move-copies", everything, viewer)[0] == 403
     assert call("POST", "/inbox/discard", copies, viewer)[0] == 403
@@ -89,7 +89,7 @@ def test_api_keeps_copies_apart(here: Broker, vhost: str, call: Call) -> None:
     first, _ = call("GET", f"{listing}&safety_copies=true")[1]["items"]
     assert call("GET", f"/inbox/{first['id']}")[1]["safety_copy"]
     assert call("POST", "/inbox/move-copies", everything | {"ids": [first["id"]]}) == (200, {"moved": 1})
-    assert call("POST", "/inbox/discard", copies | {"expected_messages": 1}) == (200, {"deleted": 1})
+    assert call("POST", "/inbox/discard", copies | {"expected_messages": 1}) == (200, {"deleted": 1, "replay_id": None})
     assert ArchivedMessage.objects.get().pk == first["id"]
 
 

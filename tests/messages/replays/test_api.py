@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 COUNTS = {"total": None, "left": None} | dict.fromkeys(
     [
         "sent",
+        "put_back",
         "in_doubt",
         "unroutable",
         "held",
