@@ -6,12 +6,18 @@ from benchmarks.aged.cluster import LASTING_QUEUES, get_queue_name
 from benchmarks.aged.rows import ID, TIME, Past, Sql, cycle
 from brokers.access.models import AccessChange, Plan, PlanStep
 from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient, Silence
+from brokers.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.collect.models import BrokerEvent
 from brokers.jobs.models import Job
+from brokers.messages.archive.segments import write_segments
+from brokers.messages.archive_storage import insert_messages
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
+from brokers.messages.undo.copies import KEPT_MS
 from brokers.probe.models import ProbeRound
 from brokers.problems.faults import BACKLOG, ProblemIdentity
 from brokers.problems.models import Occurrence
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
 from brokers.usage.models import CoveredPeriod, Observation
@@ -40,6 +46,7 @@ def insert_records(past: Past) -> None:
     _insert_alerts(past)
     _insert_timeline(past)
     _insert_replays(past)
+    _insert_stored_messages(past)
     _insert_access(past)
 
 
@@ -111,10 +118,31 @@ def _insert_replays(past: Past) -> None:
     )
     past.insert(LedgerBatch, job=ID, number=0, settled_ms=_END)
     past.insert(
-        ArchivedMessage, **_PLACE, queue=_QUEUE, job=ID, size=0, acknowledged=True, place="replayed", left_ms=_END
+        ArchivedMessage,
+        **_PLACE,
+        queue=_QUEUE,
+        job=ID,
+        size=0,
+        properties_size=0,
+        acknowledged=True,
+        place="replayed",
+        left_ms=_END,
     )
     past.insert(FailureGroup, **_PLACE, queue=_QUEUE, key=_UNIQUE, title="TimeoutError", stored_state="resolved")
     past.insert(GroupEvent, group=ID, kind="replayed", count=1, job=ID)
+
+
+def _insert_stored_messages(past: Past) -> None:
+    """Size limits bound these messages, so every age has the same ones, next to the rows of those that have left."""
+    queue = get_queue_name(2)
+    messages = [Delivery(1, False, b"", b"work", b"\0\0", b'{"order": %d}' % number) for number in range(20)]
+    rule = AutoScanRule.objects.create(broker_id=1, vhost="/", queue=queue, mode="collect")
+    CollectedQueue.objects.create(broker_id=1, rule=rule, vhost="/", queue=queue)
+    for name in (get_queue_name(1), queue):
+        insert_messages(Broker.objects.get(pk=1), "/", name, messages, "")
+    ArchivedMessage.objects.filter(acknowledged=False).update(acknowledged=True)
+    job = Job.objects.filter(kind="replay").latest("pk")
+    write_segments(1, "/", get_queue_name(1), messages, job_id=job.pk, expires_ms=past.end_ms + KEPT_MS)
 
 
 def _insert_access(past: Past) -> None:

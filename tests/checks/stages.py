@@ -117,6 +117,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/scorecard",
     "--ignore=tests/apps/permissions",
     "--ignore=tests/install/supervisor/test_hung_processes.py",
+    "--ignore=tests/releases/test_archive_upgrade.py",
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
     "--ignore=tests/soak/test_channel_limit.py",
@@ -188,7 +189,7 @@ RELEASE = (
     Stage(
         "rolling-upgrade",
         "Earlier releases' processes on the migrated database, on SQLite and PostgreSQL",
-        _pytest("releases/test_rolling_upgrade.py", workers=0),
+        _pytest("releases/test_rolling_upgrade.py", "releases/test_archive_upgrade.py", workers=0),
         (NEWEST,),
     ),
     Stage(

@@ -150,6 +150,18 @@ def test_released_backup_restores(files, engine, expected, create_target, tmp_pa
 
 
 @pytest.mark.parametrize("release", RELEASES)
+def test_old_backup_keeps_newer_encrypted_messages(old, files, engine, expected, create_target, tmp_path) -> None:
+    backup = tmp_path / "backup"
+    if "backup" in files:
+        backup.write_bytes(files["backup"])
+    else:
+        old.manage("backup", str(backup))
+    result = create_target(engine).call("archive_steps:restore_over_newer_messages", str(backup))
+    assert result["newer"] == ["newer copy", "newer message", "newer undo"]
+    assert result["restored"] == expected["tables"].get("letters_inboxletter", {}).get("body", [])
+
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_upgraded_database_moves_to_postgresql(upgraded, expected, create_target) -> None:
     moved = create_target("postgresql")
     assert "registry_broker" in upgraded.manage("move-to", moved.database_url)

@@ -36,7 +36,7 @@ def store_each_kind(broker: Broker, label: str) -> None:
 
 def read_stored() -> list[tuple[str, str, str]]:
     """Check the store's consistency, and return each message's broker, its place or job, and its body."""
-    found = [(row.broker.name, row.place, read_body(row).decode()) for row in get_messages_with_content()]
+    found = [(row.broker.name, row.place, read_body(row).decode("latin-1")) for row in get_messages_with_content()]
     for segment in ArchiveSegment.objects.all():
         contents = read_segment(segment.pk)
         assert len(contents) == segment.count

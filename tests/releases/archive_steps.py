@@ -1,0 +1,67 @@
+"""What the upgrade tests run with today's code, in a process of its own."""
+
+from __future__ import annotations
+
+import os
+import signal
+import zlib
+from itertools import count
+from pathlib import Path
+
+from brokers.messages.archive import conversion, segments, upkeep
+from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archiving import archive_messages
+from brokers.messages.models import ArchivedMessage, Place
+from brokers.older_releases import SILENCE_MS, describe_older_process
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.registry.models import Broker
+from dashboard.install.backup.restore import restore_backup_from_file
+from tests.install.backup.stored import read_stored, store_each_kind, store_undo
+from tests.support.archive import read_body
+from tests.support.waiting import wait_until
+
+
+def archive(vhost: str, max_count: int) -> None:
+    archive_messages(Broker.objects.get(), vhost, "orders.dlq", max_count, "ann")
+
+
+def convert() -> tuple[int, int]:
+    """Return the number of unconverted rows before and after."""
+    before = conversion.get_unconverted_rows().count()
+    upkeep.convert_old_rows()
+    return before, conversion.get_unconverted_rows().count()
+
+
+def convert_until_killed() -> None:
+    """Convert one row at a time, and die in the transaction of the third message, after writing its segment."""
+    write = conversion.write_rows_to_segments
+    numbers = count(1)
+
+    def write_and_die(queue, rows) -> None:
+        write(queue, rows)
+        if rows and next(numbers) == 3:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    # A process that was slow to stop leaves its row behind.
+    wait_until(lambda: not describe_older_process(), SILENCE_MS / 1000, "the end of 1.1")
+    segments.SEGMENT_MESSAGES = 1
+    conversion.write_rows_to_segments = write_and_die
+    upkeep.convert_old_rows()
+
+
+def store_copies(vhost: str) -> None:
+    copy = Delivery(1, False, b"orders", b"created", b"\0\0", b'{"order": 99}')
+    insert_messages(Broker.objects.get(), vhost, "orders.dlq", [copy], "ann", place=Place.COPY)
+    store_undo(Broker.objects.get(), "Delete", "undo")
+
+
+def restore_over_newer_messages(backup: str) -> dict[str, list[str]]:
+    """Restore and convert. Return the newer bodies, and the checksums of the backup's."""
+    store_each_kind(Broker.objects.create(name="newer"), "newer")
+    restore_backup_from_file(Path(backup), replace=True)
+    conversion.convert_everything()
+    restored = ArchivedMessage.objects.exclude(broker__name="newer").order_by("pk")
+    return {
+        "newer": sorted(body for broker, _, body in read_stored() if broker == "newer"),
+        "restored": [f"crc32:{zlib.crc32(read_body(row)):08x}" for row in restored],
+    }
