@@ -22,7 +22,8 @@ from tests.releases.source import extract_source
 from tests.support.dashboard_server import start_dashboard
 from tests.support.downloads import UnavailableError, skip_unavailable
 
-pytestmark = pytest.mark.slow
+# The test starts Warren three times, and runs about 15 commands.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture

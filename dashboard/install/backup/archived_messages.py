@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import chain
 from typing import NamedTuple
 
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -28,7 +29,16 @@ from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
 from brokers.messages.archive_storage import get_messages_with_content, get_stored_messages
 from brokers.messages.errors import ArchiveUnreadableError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Compaction, Place, Scan
+from brokers.messages.models import (
+    WITH_CONTENT,
+    ArchivedMessage,
+    ArchiveKey,
+    ArchiveSegment,
+    Compaction,
+    Place,
+    ReplayEdit,
+    Scan,
+)
 from brokers.registry.models import Broker, ObjectRevision
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
 from dashboard.install.backup.undo_merge import UndoMerge
@@ -117,8 +127,10 @@ class ArchiveMerge:
         outdated = ArchiveSegment.objects.filter(job_id__in=self._undo.outdated_jobs)
         queues = set(outdated.values_list("key__broker_id", "key__vhost", "key__queue"))
         segments.delete_segments(outdated)
+        ReplayEdit.objects.filter(job__in=self._undo.erased_incoming_jobs).delete()
         for rows in _iter_batches(self._erased):
             queues.update(rows.values_list("broker_id", "vhost", "queue"))
+            erase_messages(rows, None, only_from=[Place.COPY])
             erase_messages(rows, Place.DISCARDED, note=_ERASED)
         # The scans of these queues may contain the erased messages too.
         for broker_id, vhost, queue in queues:
@@ -170,7 +182,7 @@ class ArchiveMerge:
 
     def _match_messages(self, source: str) -> None:
         """Pair each current message with one incoming row. Identical messages can have the same identity."""
-        if not ArchivedMessage.objects.exists():
+        if not ArchivedMessage.objects.exists() and not self._undo.erased_incoming_jobs:
             return
         unreadable = set(find_unreadable_segments(source).values_list("pk", flat=True))
         incoming: defaultdict[bytes, list[_Row]] = defaultdict(list)
@@ -190,14 +202,20 @@ class ArchiveMerge:
                 self._handled += 1
             elif row.place == Place.HERE and row.note == match.note:
                 self._unsent.add(match.pk)
-        self._match_erased_messages(incoming, unreadable)
+        self._match_erased_messages(source, incoming, unreadable)
 
-    def _match_erased_messages(self, incoming: Mapping[bytes, list[_Row]], unreadable: set[int]) -> None:
+    def _match_erased_messages(self, source: str, incoming: Mapping[bytes, list[_Row]], unreadable: set[int]) -> None:
+        """`incoming` has only the rows whose messages the current database doesn't store."""
         erased = ArchivedMessage.objects.filter(Q(job__in=self._undo.erased_jobs) | Q(note=_ERASED))
-        for row in _iter_rows(erased.exclude(place__in=WITH_CONTENT), self._incoming_ids):
+        departed = _iter_rows(erased.exclude(place__in=WITH_CONTENT), self._incoming_ids)
+        # An erased safety copy leaves no row.
+        copies = ArchivedMessage.objects.using(source).filter(place=Place.COPY, job__in=self._undo.erased_incoming_jobs)
+        for row in chain(departed, _iter_rows(copies)):
             match = incoming[row.identity].pop() if incoming.get(row.identity) else None
-            if match and match.place in WITH_CONTENT:
-                (self._superseded if match.segment_id in unreadable else self._erased).append(match.pk)
+            if match and match.segment_id in unreadable:
+                self._superseded.append(match.pk)
+            elif match and match.place in WITH_CONTENT:
+                self._erased.append(match.pk)
 
     def _keep(self, row: _Row) -> None:
         self._kept.append(row.pk)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from django.db import DEFAULT_DB_ALIAS, connection
 from django.db.models import Max, Sum
@@ -26,18 +26,19 @@ class UndoMerge:
 
     - `kept_segments`: the current database's segments that stay.
     - `outdated_jobs`: the incoming jobs whose copies were since erased, used or added to.
-    - `erased_jobs`: the current database's jobs whose copies a user erased.
+    - `erased_jobs` and `erased_incoming_jobs`: the jobs in each database whose copies a user erased.
     """
 
     def __init__(self, source: str) -> None:
         current = _load_job_ids(DEFAULT_DB_ALIAS)
         incoming = _load_job_ids(source)
         self._incoming_ids = {pk: incoming[identity] for identity, pk in current.items() if identity in incoming}
-        erased = _load_erased_job_times(DEFAULT_DB_ALIAS) | _load_erased_job_times(source)
-        self.erased_jobs = {pk for (created_ms, _), pk in current.items() if created_ms in erased}
+        erasures = _load_erasures(DEFAULT_DB_ALIAS) | _load_erasures(source)
+        self.erased_jobs = _find_erased_jobs(DEFAULT_DB_ALIAS, erasures)
+        self.erased_incoming_jobs = _find_erased_jobs(source, erasures)
         newer = self._find_jobs_with_newer_copies(source)
         self.outdated_jobs = {self._incoming_ids[pk] for pk in newer & self._incoming_ids.keys()}
-        self.outdated_jobs |= {pk for (created_ms, _), pk in incoming.items() if created_ms in erased}
+        self.outdated_jobs |= self.erased_incoming_jobs
 
         kept = ArchiveSegment.objects.filter(job_id__in=newer - self.erased_jobs)
         self.kept_segments = set(kept.values_list("pk", flat=True))
@@ -48,7 +49,7 @@ class UndoMerge:
 
     def insert_missing_jobs(self, broker_ids: Mapping[int, int]) -> Mapping[int, int]:
         """Insert the jobs that only the replaced database had, and return the new ID of every job."""
-        job_ids = self._incoming_ids | _choose_free_ids(job.pk for job in self._missing_jobs)
+        job_ids = self._incoming_ids | _choose_free_ids([job.pk for job in self._missing_jobs])
         for job in self._missing_jobs:
             _renumber_job(job, job_ids, broker_ids)
             if job.is_live:
@@ -78,9 +79,20 @@ def _load_job_ids(using: str) -> dict[tuple[int, str], int]:
     return {(created_ms, title): pk for created_ms, title, pk in jobs}
 
 
-def _load_erased_job_times(using: str) -> set[int]:
-    entries = AuditEntry.objects.using(using).filter(outcome="done", intent__has_key="job_created_ms")
-    return set(entries.values_list("intent__job_created_ms", flat=True))
+def _load_erasures(using: str) -> set[tuple[int, str, str]]:
+    """Return the creation time, vhost and queue of each job on which a user chose *Erase now*."""
+    entries = AuditEntry.objects.using(using).filter(action="letters.erase", outcome="done")
+    return set(entries.values_list("intent__job_created_ms", "vhost", "subject"))
+
+
+def _find_erased_jobs(using: str, erasures: set[tuple[int, str, str]]) -> set[int]:
+    """An erasure also covers the jobs that took over the copies."""
+    erased: set[int] = set()
+    jobs = Job.objects.using(using).filter(kind=REPLAY).order_by("pk").values_list("pk", "created_ms", "params")
+    for pk, created_ms, params in jobs.iterator():
+        if (created_ms, params.get("vhost"), params.get("queue")) in erasures or params.get("undo_of") in erased:
+            erased.add(pk)
+    return erased
 
 
 def _count_copies(using: str) -> dict[int, tuple[int, int]]:
@@ -106,11 +118,10 @@ def _load_job(pk: int | None, broker_id: int, vhost: str, queue: str) -> Job:
     return job
 
 
-def _choose_free_ids(wanted: Iterable[int]) -> dict[int, int]:
-    """Keep the IDs that are free, so that links to the jobs still work."""
-    ids = {pk: pk for pk in wanted}
-    highest = max([Job.objects.aggregate(last=Max("pk", default=0))["last"], *ids])
-    return ids | {pk: highest + number for number, pk in enumerate(sorted(Job.objects.in_bulk(list(ids))), 1)}
+def _choose_free_ids(wanted: list[int]) -> dict[int, int]:
+    """Keep the jobs in order, after the restored ones. If possible, keep their IDs, so that links still work."""
+    offset = max(0, Job.objects.aggregate(last=Max("pk", default=0))["last"] + 1 - min(wanted, default=0))
+    return {pk: pk + offset for pk in wanted}
 
 
 def _renumber_job(job: Job, job_ids: Mapping[int, int], broker_ids: Mapping[int, int]) -> None:

@@ -9,6 +9,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments
 from brokers.messages.archive_storage import get_messages_with_content, insert_messages
 from brokers.messages.models import ArchiveSegment, Place
+from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from tests.support.archive import read_body
@@ -22,7 +23,13 @@ def store_undo(broker: Broker, title: str, *bodies: str, **params: object) -> Jo
     params |= {"vhost": "/", "queue": "dead", "keeps_undo": True}
     now_ms = clock.now_ms()
     job = Job.objects.create(
-        kind="replay", broker=broker, title=title, params=params, state=JobState.DONE, created_ms=now_ms
+        kind="replay",
+        broker=broker,
+        source=build_queue_lock_key(broker.pk, "/", "dead"),
+        title=title,
+        params=params,
+        state=JobState.DONE,
+        created_ms=now_ms,
     )
     write_segments(broker.pk, "/", "dead", _build_deliveries(bodies), job_id=job.pk, expires_ms=now_ms + clock.DAY_MS)
     return job

@@ -16,10 +16,10 @@ from brokers.messages.archive.upkeep import merge_small_segments
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.models import AuditEntry
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
 from dashboard.common.confirmations.contract import Consent
 from dashboard.install.rollback_guard import create_rollback_guard
+from dashboard.messages.actions.erase import erase_job_copies
 from tests.install.backup.commands import execute, make_key, run
 from tests.install.backup.conftest import on_both_engines, use_database
 from tests.install.backup.stored import read_stored, store, store_each_kind, store_undo
@@ -56,7 +56,7 @@ def test_restore_merges_two_archives_whose_ids_all_collide(shop, backup, empty_f
         assert "Undo copies kept: 2." in run("restore", backup, "--replace")
         assert read_stored() == expected
     assert LedgerBatch.objects.get().job.title == "ours job"
-    assert not Broker.objects.filter(pk=Job.objects.get(pk=job.pk).params["target"]["broker_id"]).exists()
+    assert not Broker.objects.filter(pk=Job.objects.get(title=job.title).params["target"]["broker_id"]).exists()
     store_each_kind(Broker.objects.get(name="shop"), "later")
     assert len(read_stored()) == len(expected) + 3
 
@@ -84,14 +84,16 @@ def test_restore_splits_a_merged_segment_and_keeps_the_longer_retention(shop, ba
 def test_erased_and_used_copies_do_not_return(shop, backup) -> None:
     ids = store(shop, "erased later", "stays")
     erased = store_undo(shop, "erased", "secret")
+    store_undo(shop, "replayed again", "secret", undo_of=erased.pk)
+    ArchivedMessage.objects.filter(pk__in=store(shop, "secret", place=Place.COPY)).update(job=erased)
     used = store_undo(shop, "used", "put back")
     run("backup", backup)
     deletion = store_undo(shop, "deletion", "erased later")
     erase_messages(ArchivedMessage.objects.filter(pk=ids[0]), Place.DISCARDED, job=deletion)
     store_undo(shop, "put back", undo_of=used.pk)
     for job in (erased, deletion):
-        AuditEntry.objects.create(action="erase", outcome="done", intent={"job_created_ms": job.created_ms})
-    delete_segments(ArchiveSegment.objects.exclude(job_id=None))
+        erase_job_copies(get_command_line_actor(), job, Consent(expected_messages=3))
+    delete_segments(ArchiveSegment.objects.filter(job_id=used.pk))
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "stays")]
     run("restore", backup, "--replace")
