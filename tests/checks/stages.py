@@ -293,8 +293,13 @@ RELEASE = (
     *(
         Stage(
             f"auto-scans-{version}",
-            "200 automatic scans, with the worker killed during some",
-            _pytest("soak/test_auto_scan_kills.py", "messages/auto_scans/test_safety.py", workers=0),
+            "200 automatic scans, with the worker killed during some, and collecting",
+            _pytest(
+                "soak/test_auto_scan_kills.py",
+                "messages/auto_scans/test_safety.py",
+                "messages/auto_scans/test_collecting.py",
+                workers=0,
+            ),
             (version,),
         )
         for version in VERSIONS

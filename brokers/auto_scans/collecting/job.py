@@ -48,6 +48,7 @@ def _run_round(running: RunningJob, session: Session) -> bool:
     rows = schedule.list_available_queues(session.broker.pk)
     due = schedule.select_due_queues(session.broker.pk, rows)
     watched = _select_watched_queues(session, rows)
+    watched += _select_quiet_queues(session, [row for row in rows if row not in watched])
     due += [row for row in watched if row not in due and _may_have_messages(session, row)]
     has_backlog = False
     for row in due:
@@ -70,6 +71,16 @@ def _select_watched_queues(session: Session, rows: list[CollectedQueue]) -> list
     recent = {pk: memo.collected_at for pk, memo in session.memos.items() if memo.collected_at > since}
     connected = [row for row in rows if row.pk in recent and row.vhost in session.connections]
     return sorted(connected, key=lambda row: -recent[row.pk])[:_MAX_WATCHED]
+
+
+def _select_quiet_queues(session: Session, rows: list[CollectedQueue]) -> list[CollectedQueue]:
+    """Return the next few other queues that an open connection can count."""
+    connected = [row for row in rows if row.vhost in session.connections and not row.reason]
+    if session.next_quiet_queue >= len(connected):
+        session.next_quiet_queue = 0
+    first = session.next_quiet_queue
+    session.next_quiet_queue += _MAX_WATCHED
+    return connected[first : session.next_quiet_queue]
 
 
 def _may_have_messages(session: Session, row: CollectedQueue) -> bool:

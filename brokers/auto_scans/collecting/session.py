@@ -44,6 +44,7 @@ class Session:
         self.memos: dict[int, QueueMemo] = {}
         # By vhost, least recently used first.
         self.connections: dict[str, Connection] = {}
+        self.next_quiet_queue = 0
         self._sibling: QueueInfo | None = None
         self._sibling_ms = 0
         self._restarted_ms: int | None = None

@@ -41,7 +41,7 @@ def _build_finding(row: AutoScanQueue, now_ms: int) -> Finding:
         severity=Severity.WARNING,
         title="Automatic scans stopped",
         detail=f"{row.reason} New kinds of failure are not being reported.",
-        advice="Scan manually to see what failed. To resume scans, replay or archive its messages.",
+        advice="Collect the queue, which works at any length. To resume scans instead, replay or archive its messages.",
         links=(("Open dead letters", build_dead_letters_url(row.broker_id, row.vhost, row.queue)),),
         since_ms=now_ms,
         delay_ms=0,

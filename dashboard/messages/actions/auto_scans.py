@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from django.db import transaction
 
 from brokers import clock
-from brokers.auto_scans.collected import get_collected_queues, load_collected_counts
+from brokers.auto_scans.collected import get_collected_queues, is_collected, load_collected_counts
 from brokers.auto_scans.collecting.schedule import start_collecting
 from brokers.auto_scans.give_way import suspend_collecting
 from brokers.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
@@ -26,6 +26,9 @@ from dashboard.accounts.rights import Permission, Role
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.limit_policy import apply_limit_policy
 from dashboard.messages.actions.put_back import start_put_back
+
+# Hundreds of policies take longer than a reverse proxy waits.
+SET_UP_WITHIN_S = 35.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +50,11 @@ class RulePreview:
 def load_rule(broker: Broker, vhost: str, queue: str) -> AutoScanRule:
     """Return the rule with these patterns, or a new unsaved one. An empty pattern matches everything."""
     patterns = {"vhost": vhost or "*", "queue": queue or "*"}
-    return broker.auto_scan_rules.filter(**patterns).first() or AutoScanRule(broker=broker, **patterns)
+    rule = broker.auto_scan_rules.filter(**patterns).first() or AutoScanRule(broker=broker, **patterns)
+    if rule.only_queue and is_collected(broker.pk, *rule.only_queue):
+        # A caller that names no mode must not stop collecting.
+        rule.mode = FollowMode.COLLECT
+    return rule
 
 
 def preview_rule(actor: Actor, rule: AutoScanRule) -> RulePreview:
@@ -91,14 +98,7 @@ def save_rule(
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if rule.raise_delivery_counts:
             done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
-    for number, queue in enumerate(checked):
-        try:
-            (_confirm_collecting if collects else _prepare_scans)(actor, saved, queue)
-        except ActionRefusedError as error:
-            raise ActionRefusedError(
-                f"Saved the rule, but set up only {number:,} of {format_count_with_noun(len(checked), 'queue')}. "
-                f"{queue.name}: {error}"
-            ) from error
+    _set_up_queues(actor, saved, checked)
     if collects:
         start_collecting(rule.broker_id)
     return RuleChange(checked, stopped)
@@ -135,6 +135,22 @@ def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allo
                 f"{queue.name} can’t be collected. {obstacle.reason} {remedy} Nothing was changed."
             )
     return checked
+
+
+def _set_up_queues(actor: Actor, rule: AutoScanRule, queues: list[QueuePreview]) -> None:
+    set_up = _confirm_collecting if rule.mode == FollowMode.COLLECT else _prepare_scans
+    collected = set(rule.collected.filter(reason="").values_list("vhost", "queue"))
+    end = clock.monotonic() + SET_UP_WITHIN_S
+    for number, queue in enumerate(queues):
+        progress = f"Saved the rule, and set up {number:,} of {format_count_with_noun(len(queues), 'queue')}."
+        if clock.monotonic() > end:
+            raise ActionRefusedError(f"{progress} Confirm again to continue.")
+        if queue.key in collected and not queue.collect.sets_policy:
+            continue
+        try:
+            set_up(actor, rule, queue)
+        except ActionRefusedError as error:
+            raise ActionRefusedError(f"{progress} {queue.name}: {error}") from error
 
 
 def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:

@@ -80,7 +80,7 @@ class NewAutoScanRule(StrictSchema):
     raise_delivery_counts: bool = Field(
         default=False, description=f"Scan quorum queues despite this risk: {DELIVERY_COUNT_RISK}"
     )
-    mode: _Mode | None = Field(None, description="By default, a new rule scans and an existing rule keeps its mode.")
+    mode: _Mode | None = Field(None, description="Defaults to `scan`, unless that would stop collecting.")
     queues: list[ConfirmedQueue] = Field(
         [],
         max_length=MAX_QUEUES,

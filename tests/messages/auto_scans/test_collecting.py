@@ -236,14 +236,15 @@ def test_a_turn_ends_for_a_peek_and_for_a_consumer(broker, site, slow_storage, m
     wait_for_depth(site, 1000 - len(read_archive()))
 
 
-def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage):
+def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage, monkeypatch):
+    monkeypatch.setattr("brokers.auto_scans.collecting.schedule.RETRY_MS", 600_000)
     site.declare("a.dlq", 3000)
-    site.declare(QUEUE, 1)
+    site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, "a.dlq", QUEUE)
     with run_worker():
-        wait_until(read_archive, 30, "the short queue is collected")
+        wait_until(lambda: CollectedQueue.objects.get(queue=QUEUE).drained_ms, 30, "the empty queue had its turn")
         site.publish(QUEUE, 1)
-        wait_until(lambda: len(read_archive()) == 2, 30, "the arrival is collected")
+        wait_until(read_archive, 30, "the arrival is collected")
     assert 0 < site.count("a.dlq")[0] == 3000 - len(read_archive("a.dlq"))
 
 

@@ -94,7 +94,7 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
 
 
 @pytest.mark.slow
-def test_the_api_previews_confirms_and_stops(site, admin):
+def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
     api = make_api_client(admin)
     site.declare("orders", 0, "quorum", **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE})
     site.poll()
@@ -112,6 +112,9 @@ def test_the_api_previews_confirms_and_stops(site, admin):
     if site.server.release >= (4, 3):
         assert "allow_policy" in confirm(QUEUE).text
     assert (api.get(RULES)["items"], list_policies(site)) == ([], [])
+    with monkeypatch.context() as patch:
+        patch.setattr("dashboard.messages.actions.auto_scans.SET_UP_WITHIN_S", -1)
+        assert "set up 0 of 1 queue. Confirm again" in confirm(QUEUE, allow_policy=True).text
     rule = confirm(QUEUE, allow_policy=True).json()
     assert api.call("POST", RULES, released).json() == rule
     collect_now(site.broker)

@@ -112,7 +112,7 @@ def test_confirmations_outlive_what_1_1_does_until_it_deletes_the_rule(shop):
     assert not is_collected(shop.pk, "eu", "<b>.dlq")
 
 
-def test_one_queue_of_a_pattern_can_be_stopped_while_its_broker_is_down(shop):
+def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_released_call(shop):
     rule = shop.auto_scan_rules.create(mode="collect")
     for queue in "a.dlq", "b.dlq":
         rule.collected.create(broker=shop, vhost="eu", queue=queue)
@@ -120,6 +120,8 @@ def test_one_queue_of_a_pattern_can_be_stopped_while_its_broker_is_down(shop):
     values = {"broker": shop.pk, "vhost": "eu", "queue": "a.dlq", "mode": "scan"}
     assert admin.post(f"{PAGE}/add", {**values, "scan_queues": "["}).status_code == 422
     assert admin.post(f"{PAGE}/add?next=//other.invalid", values).url == PAGE
+    api = make_api_client(make_user("leo", Role.ADMINISTRATOR))
+    assert api.call("POST", RULES, {"broker_id": shop.pk, "vhost": "eu", "queue": "b.dlq"}).status_code == 201
     assert [row.queue for row in rule.collected.all()] == ["b.dlq"]
     assert get_auto_scan_status(shop, "eu", "a.dlq").unconfirmed_rule is None
     assert get_auto_scan_status(shop, "eu", "new.dlq").unconfirmed_rule == rule
