@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.lag import pace_store
+from brokers.lag.pace import select_pace_columns
 from brokers.lag.queue_roles import get_queue_roles
 from brokers.lag.queue_trends import build_initial_trends
 from brokers.lag.slow_statistics import ConsumerStateHistory, process_poll
@@ -25,7 +26,7 @@ from brokers.lag.statistics_interval import BEAT_MS
 from brokers.lag.uncounted import UNCOUNTED
 from brokers.lag.work_hints import WorkHints, build_work_hints
 from brokers.registry.slots import ObjectIndex
-from brokers.series.codec import CorruptSnapshotError, Snapshot, decode_snapshot
+from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.series.current import build_reorder_function
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot as StoredSnapshot
@@ -58,12 +59,12 @@ _trackers = BrokerCache(lambda _: _Tracker())
 
 
 def compute_consumer_states(
-    broker_id: int, snapshot: Snapshot, directory: ObjectIndex, every_ms: int = BEAT_MS
+    broker_id: int, snapshot: Snapshot, directory: ObjectIndex, every_ms: int = BEAT_MS, collected: Sequence[int] = ()
 ) -> NDArray[np.float64]:
     """Compute each queue's consumer state (such as OK or stalled) for a new snapshot, or NaN if unknown.
 
     A state depends on earlier polls, so any recent snapshots that this process missed are loaded first. `every_ms` is
-    how often the broker updates its statistics.
+    how often the broker updates its statistics. The `collected` queues learn no pace, because it would be Warren's.
     """
     tracker = _trackers[broker_id]
     overrides = pace_store.load_encoded_overrides(broker_id)
@@ -86,6 +87,7 @@ def compute_consumer_states(
             ) or _rebuild_states_from_snapshots(
                 broker_id, snapshot.at_ms, read_poll, len(snapshot.table(Kind.QUEUE).slots), every_ms
             )
+        paced = _forget_paces(paced, collected)
         _save_paces_if_due(tracker, broker_id, paced.memory)
         tracker.paced, named = process_poll(paced, read_poll(snapshot), every_ms)
     return named
@@ -101,6 +103,17 @@ def get_work_hints(broker_id: int) -> WorkHints:
     """Return the work patterns of the queues in the latest poll."""
     hints = _trackers[broker_id].hints
     return hints[1] if hints else WorkHints.build_empty(0)
+
+
+def _forget_paces(history: ConsumerStateHistory, slots: Sequence[int]) -> ConsumerStateHistory:
+    paces = history.memory.paces
+    if paces is None or not slots:
+        return history
+    columns = select_pace_columns(paces, paces.slots)
+    rows = np.flatnonzero(np.isin(paces.slots, slots))
+    for values in columns.values():
+        values[rows] = 0
+    return replace(history, memory=replace(history.memory, paces=Table(paces.slots, columns)))
 
 
 def _save_paces_if_due(tracker: _Tracker, broker_id: int, memory: QueueTrends) -> None:

@@ -13,6 +13,7 @@ from brokers.by_broker import BrokerCache
 from brokers.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
 from brokers.lag.exits.columns import compute_failure_columns
 from brokers.lag.exits.failure_state import FailureState
+from brokers.lag.state import ConsumerState
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.lag.streams.columns import (
     StoppedReading,
@@ -26,6 +27,7 @@ from brokers.lag.time_lag import LagSource
 from brokers.lag.uncounted import OtherProtocolCounts
 from brokers.registry.slots import ObjectIndex
 from brokers.series.codec import Snapshot, Table
+from brokers.series.collected import COLLECTED
 from brokers.series.metrics import Kind
 
 logger = logging.getLogger(__name__)
@@ -88,7 +90,7 @@ def add_derived_columns(
         logger.exception("Broker %s: the consumer lag could not be computed by a fault in Warren", broker_id)
     try:
         columns[consumer_state_tracker.STATE] = consumer_state_tracker.compute_consumer_states(
-            broker_id, snapshot, directory, every_ms
+            broker_id, snapshot, directory, every_ms, _list_collected_queues(facts.last)
         )
         columns[consumer_state_tracker.TENTATIVE] = consumer_state_tracker.get_tentative_flags(
             broker_id, snapshot.table(Kind.QUEUE).slots
@@ -104,6 +106,16 @@ def add_derived_columns(
     table = snapshot.table(Kind.QUEUE)
     queues = Table(table.slots, {**table.columns, **columns})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+
+
+def _list_collected_queues(last: Snapshot | None) -> list[int]:
+    """Return the IDs of the collected queues on which no application is working."""
+    if last is None or COLLECTED not in last.table(Kind.QUEUE).columns:
+        return []
+    table = last.table(Kind.QUEUE)
+    is_idle = table.column(consumer_state_tracker.STATE) == ConsumerState.IDLE
+    slots: list[int] = table.slots[(table.column(COLLECTED) >= 0) & is_idle].tolist()
+    return slots
 
 
 def _mark_lag_in_loops(columns: dict[str, Column]) -> None:

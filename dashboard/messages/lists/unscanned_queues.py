@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 
 from brokers import clock
 from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.archive.space import count_messages_by_queue
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
@@ -27,6 +28,9 @@ from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS, Transfer, lo
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.scan_status import ScanProgress, datetime_from_ms, get_scan_progress
 from dashboard.messages.queries.visible_scans import VisibleScans
+
+# Sizes are polled less often than depths. This is a small message with a stack trace.
+_ASSUMED_SIZE: Final = 2048
 
 
 class Gap(StrEnum):
@@ -194,12 +198,19 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
     depths = _load_depths(rights, visible, list(brokers.values()))
     depths |= {place: _load_other_depth(rights, place) for place in (*scans, *updating) if place not in depths}
     transfers = load_transfers(brokers)
+    if visible.scope.is_archive is not False:
+        # A transfer may have finished since its archive was counted, which would make the scan look complete.
+        moved = {place[:3] for place in depths if transfers.get(place[:3], Transfer()).is_backlog}
+        sizes = {pk: count_messages_by_queue(pk) for pk in {pk for pk, _, _ in moved}}
+        depths |= {(pk, vhost, name, True): _Depth(sizes[pk][vhost, name]) for pk, vhost, name in moved}
     queues = []
     for place, depth in depths.items():
         scan, broker = scans.get(place), brokers[place[0]]
         scanned = count_remaining_messages(scan) if scan else 0
         transfer = transfers.get(place[:3], Transfer())
-        if place[3] or place[:3] not in transfers or (scan and not (transfer.is_running or transfer.is_collected)):
+        # A queue's scan already accounts for an archive job that has ended.
+        is_depth_outdated = transfer.is_collected or transfer.is_running or (transfer.is_backlog and scan is None)
+        if place[3] or not is_depth_outdated:
             missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total - depth.collected
         else:
             archived = depths.get((*place[:3], True), _Depth()).total
@@ -238,7 +249,8 @@ def _fits_scan(line: QueueRowData) -> bool:
     nodes = line.part.snapshot.table(Kind.NODE)
     free = nodes.get_metric_values("memory_limit") - nodes.get_metric_values("memory_used")
     headroom = min((int(value) for value in free if not math.isnan(value)), default=None)
-    mean_size = int(max(0, line.get_metric("message_bytes")) / total)
+    size = line.get_metric("message_bytes")
+    mean_size = int(size / total) if size > 0 else _ASSUMED_SIZE
     return total <= estimate_scan_capacity(line.detail.type or "", mean_size, headroom)
 
 

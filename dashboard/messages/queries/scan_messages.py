@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
+from brokers.auto_scans.collected import is_collected
 from brokers.messages.content import Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
 from brokers.messages.models import ArchivedMessage, Scan
@@ -57,6 +58,8 @@ class AllowedActions:
     can_replay: bool
     can_delete: bool
     unavailable: str = ""
+    # Messages that are put back would be collected again.
+    is_collected: bool = False
 
     @property
     def query(self) -> str:
@@ -66,7 +69,9 @@ class AllowedActions:
     def buttons(self) -> list[ActionButton]:
         buttons = []
         if self.can_replay:
-            buttons += [_REPLAY, _PUT_BACK if self.is_archive else _ARCHIVE]
+            buttons.append(_REPLAY)
+        if self.can_replay and not self.is_collected:
+            buttons.append(_PUT_BACK if self.is_archive else _ARCHIVE)
         buttons.append(_EXPORT)
         if self.can_delete:
             buttons.append(_DELETE._replace(page="pages:archived_delete") if self.is_archive else _DELETE)
@@ -93,7 +98,8 @@ def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> All
     elif not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost):
         unavailable = describe_missing_permission(rights, Permission.REPLAY, scan.broker, scan.vhost)
     else:
-        return AllowedActions(query, scan.is_archive, can_replay=True, can_delete=may_purge)
+        collected = scan.is_archive and is_collected(scan.broker_id, scan.vhost, scan.queue)
+        return AllowedActions(query, scan.is_archive, can_replay=True, can_delete=may_purge, is_collected=collected)
     return AllowedActions(
         query, scan.is_archive, can_replay=False, can_delete=scan.is_archive and may_purge, unavailable=unavailable
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -13,6 +14,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
+from brokers.messages.models import Scan
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import retry_if_rescanned
@@ -22,7 +24,6 @@ from dashboard.accounts.rights import Rights
 from dashboard.messages.actions.message_search import search_messages
 from dashboard.messages.lists.unscanned_queues import Coverage, measure_coverage
 from dashboard.messages.queries.scan_messages import get_allowed_actions
-from dashboard.messages.queries.search import SearchResult
 from dashboard.messages.queries.selected import MAX_SEARCH, read_param
 from dashboard.messages.queries.visible_scans import ScanScope
 from dashboard.messages.views.message_export import render_export
@@ -52,12 +53,13 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
     selections = search.list_selections()
     coverage = measure_coverage(actor.rights, visible)
     page = Paginator(results, _PAGE_SIZE).get_page(request.GET.get("page"))
+    offer_replay = cache(partial(_offer_group_replay, actor.rights, coverage))
     context = {
         "broker": broker,
         "vhost": visible.scope.vhost,
         "query": query,
         "page": page,
-        "results": [(result, _offer_group_replay(actor.rights, result, coverage)) for result in page],
+        "results": [(one, offer_replay(one.scan, one.group_key) if one.url else None) for one in page],
         "collected_ids": visible.collected_ids,
         "selections": selections,
         "export_count": sum(count for _, count, _ in selections),
@@ -67,11 +69,10 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
     return render(request, "messages/search.html", context)
 
 
-def _offer_group_replay(rights: Rights, result: SearchResult, coverage: Coverage) -> _GroupReplay | None:
-    scan = result.scan
-    actions = get_allowed_actions(rights, scan, Selection(groups=(result.group_key,)))
-    group = scan.groups.filter(group__key=result.group_key).first()
-    if not (result.url and actions.can_replay and group):
+def _offer_group_replay(rights: Rights, coverage: Coverage, scan: Scan, key: str) -> _GroupReplay | None:
+    actions = get_allowed_actions(rights, scan, Selection(groups=(key,)))
+    group = scan.groups.filter(group__key=key).first()
+    if not (actions.can_replay and group):
         return None
     if coverage.is_backlog_arriving(scan):
         return _GroupReplay(group.count)

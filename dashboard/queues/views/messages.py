@@ -73,6 +73,9 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return render_dead_letter_queue_page(request, broker, queue)
     params = request.POST if request.method == "POST" else request.GET
     do = request.POST.get("do")
+    if do == "peek_if_safe" and count_collected(broker.pk, queue.vhost, queue.name):
+        url = _build_queue_page_url("pages:scan_messages", broker, queue)
+        return redirect_with_full_page_load(request, f"{url}&archived=1")
     count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
     text = remove_nul_characters(params.get("text", ""))
     missing = _get_permission_error(rights, Permission.PEEK, broker, queue.vhost)

@@ -13,6 +13,7 @@ from brokers.clock import now_ms
 from brokers.health.analysis import analyze_snapshot
 from brokers.lag.derived_columns import PollInputs, add_derived_columns
 from brokers.lag.exits.readings import COUNTERS
+from brokers.lag.pace_store import load_learned_paces
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive_storage import insert_messages
 from brokers.messages.models import ArchivedMessage
@@ -145,6 +146,7 @@ def test_collecting_changes_no_problem_or_alert(load, queue, start_s, has_counte
     assert expected <= {report[0] for report in plain.list_reports()}
     assert collecting.get("ready") < 30
     assert collecting.get("collected_total") == plain.get("ready") + 2000
+    assert load_learned_paces(collecting.broker.pk).table(Kind.QUEUE).value(collecting.slot, "away.usual") == 0
     analyses = [analyze_snapshot(get_latest_snapshot(site.broker.pk)) for site in (plain, collecting)]
     assert analyses[1].dead_letters[0].grown == analyses[0].dead_letters[0].grown
     assert find_endings(collecting.broker.pk, [End("queue", "v", queue, start_ms + (start_s + 90) * 1000)]) == {}

@@ -106,6 +106,7 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     tab = site.open("messages")
     assert "empty" not in tab.text
     assert "ORD-6" in tab.follow("Browse messages").text
+    assert "ORD-6" in site.open("queue").press("Peek at messages").text
     overview = site.open("broker_dead_letters")
     assert "7 messages in 2 groups" in overview.text
     assert "not scanned" not in overview.text
