@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from django.db import connection, transaction
 from django.db.models import QuerySet
+from django.db.models.expressions import RawSQL
 
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
@@ -13,6 +14,7 @@ from brokers.jobs.models import Job
 from brokers.large_tables import match_ids, match_unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
+from brokers.messages.archive.group_keys import compute_initial_group_keys
 from brokers.messages.archive.place_field import SEALED_PLACES
 from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.archive_notes import ArchiveNote
@@ -53,6 +55,12 @@ def get_messages_with_content() -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(place__in=WITH_CONTENT)
 
 
+def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
+    # SQLite limits the number of parameters, so these integers are written into the query.
+    listed = ",".join(f"{pk:d}" for pk in ids)
+    return messages.filter(pk__in=RawSQL(listed, ())) if ids else messages.none()  # noqa: S611
+
+
 def store_messages(
     broker: Broker,
     vhost: str,
@@ -87,7 +95,8 @@ def insert_messages(
 
     If `notes` or `digests` is given, it must have one item per message. `digests` and `reader` only save time.
     """
-    reader = reader or load_content_reader(queue)
+    group_keys = compute_initial_group_keys(reader or load_content_reader(queue), messages)
+    digests = digests or [hash_message(message) for message in messages]
     expires_ms = None if ttl_ms is None else clock.now_ms() + ttl_ms
     shared = (broker.pk, vhost, queue, clock.now_ms(), by_whom[:150], SEALED_PLACES.get(place, place.value), expires_ms)
     texts = [(note.text, note.doubt.value) for note in notes] or [("", "")] * len(messages)
@@ -96,14 +105,14 @@ def insert_messages(
             *shared,
             len(message.body),
             len(message.properties),
-            reader.read(message).group_key,
+            group_key,
             digest,
             compute_rescue_digest(message, queue) if message.routing_key.startswith(_SAFETY_QUEUE) else None,
             message.redelivered,
             read_delivery_count(message),
             *text,
         )
-        for message, digest, text in zip(messages, digests or map(hash_message, messages), texts, strict=True)
+        for message, group_key, digest, text in zip(messages, group_keys, digests, texts, strict=True)
     ]
     with durable_commits(), transaction.atomic(savepoint=False), connection.cursor() as cursor:
         written = segments.write_segments(broker.pk, vhost, queue, messages)
@@ -191,10 +200,13 @@ def get_unacknowledged_messages(broker: Broker, vhost: str, queue: str) -> Query
 
 
 def update_in_batches(messages: QuerySet[ArchivedMessage], **changes: bool) -> None:
-    """Use small transactions, because SQLite rewrites each whole row while other writers wait."""
+    """Update one queue's rows in small transactions, because other writers have to wait."""
     ids = list(messages.values_list("pk", flat=True))
     for first in range(0, len(ids), 900):
-        ArchivedMessage.objects.filter(pk__in=ids[first : first + 900]).update(**changes)
+        with transaction.atomic():
+            for queue in ArchivedMessage.objects.filter(pk=ids[first]).values_list("broker_id", "vhost", "queue"):
+                segments.lock_keys(*queue)
+            filter_by_ids(ArchivedMessage.objects.all(), ids[first : first + 900]).update(**changes)
 
 
 def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> set[bytes]:

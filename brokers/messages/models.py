@@ -178,7 +178,7 @@ class ArchivedMessage(models.Model):
     acknowledged = models.BooleanField(default=False)
     # True if the queue has been read since, while the message may still have been in it. Null otherwise.
     read_since = models.BooleanField(null=True)
-    # The key of its failure group (see `brokers.messages.groups`).
+    # The key of its failure group (see `brokers.messages.groups`). It can be empty: see `archive.group_keys`.
     group_key = models.CharField(max_length=64, blank=True, default="")
     place = PlaceField(max_length=10, choices=Place.choices, default=Place.HERE)
     # When the message left the archive or the safety copies, and who removed it.

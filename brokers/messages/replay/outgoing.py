@@ -163,6 +163,8 @@ class MessagePreparer:
 
         Raises BrokerError if a permission check fails.
         """
+        if self._target.is_archive:
+            return _describe_archived_message(message)
         if self._edit is None:
             return self._build_outgoing_message(message, number, key)
         outgoing = self._build_outgoing_message(
@@ -336,6 +338,20 @@ class MessagePreparer:
             delivery_count=decode_count(raw.get(b"x-delivery-count")),
             held=why_held,
         )
+
+
+def _describe_archived_message(message: Delivery) -> Outgoing:
+    """Read only what the ledger records, because the message is stored as it is."""
+    properties = message.properties
+    try:
+        has_counts = REPLAYS in properties or b"x-delivery-count" in properties
+        raw = get_raw_headers(properties, _READ) if has_counts else {}
+        message_id = get_text_property(properties, "message_id") or b""
+        replays = decode_count(raw.get(REPLAYS)) or 0
+        delivery_count = decode_count(raw.get(b"x-delivery-count"))
+    except CodecError:
+        return Outgoing(b"", b"", properties, b"", 0, None)
+    return Outgoing(b"", b"", properties, b"", replays, delivery_count, message_id=message_id)
 
 
 def _find_address_to_record(

@@ -41,7 +41,7 @@ def test_older_releases_select_only_unencrypted_rows(shop):
     assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 2}
     for change in (
         lambda: safety_copies.move_to_open_archive(safety_copies.get_safety_copies()),
-        lambda: archive_storage.claim_messages_for_sending(list(ROWS.all()), None),
+        lambda: archive_storage.claim_messages_for_sending([row.pk for row in ROWS.all()], None),
         lambda: ROWS.update(place=Place.HERE),
         lambda: ROWS.last().save(),
     ):
@@ -115,6 +115,7 @@ def test_concurrent_erasures_arrivals_and_merges_lose_and_revive_nothing(shop):
     assert space.count_messages_by_queue(shop.pk).total() == 60
 
 
+@pytest.mark.gate
 def test_a_missing_key_is_explained_and_drops_nothing(shop, settings, set_day):
     ids = archive_bodies(shop, [b"a"], ttl_ms=0) + archive_bodies(shop, [b"b"])
     old_keys = list(settings.WARREN_SECRET_KEYS)
