@@ -6,16 +6,15 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from django.db import connection, transaction
 from django.db.models import QuerySet
-from django.db.models.expressions import RawSQL
 
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
-from brokers.large_tables import match_ids, match_unindexed
+from brokers.large_tables import match_ids
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.group_keys import compute_initial_group_keys
-from brokers.messages.archive.place_field import SEALED_PLACES
+from brokers.messages.archive.place_field import SEALED_PLACES, match_place_unindexed
 from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.archive_notes import ArchiveNote
 from brokers.messages.content import ContentReader, load_content_reader
@@ -53,12 +52,6 @@ def get_stored_messages() -> QuerySet[ArchivedMessage]:
 def get_messages_with_content() -> QuerySet[ArchivedMessage]:
     """Return everything that would be lost with the archive: its messages and its safety copies."""
     return ArchivedMessage.objects.filter(place__in=WITH_CONTENT)
-
-
-def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
-    # SQLite limits the number of parameters, so these integers are written into the query.
-    listed = ",".join(f"{pk:d}" for pk in ids)
-    return messages.filter(pk__in=RawSQL(listed, ())) if ids else messages.none()  # noqa: S611
 
 
 def store_messages(
@@ -141,19 +134,8 @@ def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
     return compute_digest_ignoring_dead_lettering(properties, content, queue)
 
 
-def load_message_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> list[ArchivedMessage]:
-    """Load a batch of up to `max_count` archived messages, limited to `_BATCH_BYTES` in total.
-
-    The first message is always loaded, even if it exceeds the size limit. Raises ArchiveUnreadableError.
-    """
-    while ids := select_batch_ids(messages, max_count):
-        if rows := load_contents(messages.filter(pk__in=ids)):
-            return rows
-        messages = messages.exclude(pk__in=ids)
-    return []
-
-
 def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
+    """Return the first IDs whose bodies fit in memory together, and always at least one."""
     ids: list[int] = []
     left = _BATCH_BYTES
     for pk, size in messages.values_list("pk", "size")[:max_count]:
@@ -165,31 +147,20 @@ def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> lis
 
 
 def iter_loaded_messages(ids: Iterable[int], max_count: int = 500) -> Iterator[ArchivedMessage]:
-    """Yield the messages and safety copies with these IDs that still have content, oldest first."""
-    for batch in _iter_loaded_batches(sorted(ids), max_count):
-        yield from batch
-
-
-def iter_message_batches(ids: Sequence[int], max_count: int) -> Iterator[list[ArchivedMessage]]:
-    """Yield the messages with these ascending IDs that are still in the archive."""
-    for batch in _iter_loaded_batches(ids, max_count):
-        if stored := [row for row in batch if row.place != Place.COPY]:
-            yield stored
-
-
-def _iter_loaded_batches(ids: Sequence[int], max_count: int) -> Iterator[list[ArchivedMessage]]:
+    """Yield the messages with these IDs that still have content, oldest first. Raises ArchiveUnreadableError."""
+    ordered = sorted(ids)
+    rows = ArchivedMessage.objects.order_by("pk")
     start = 0
-    while wanted := ids[start : start + max_count]:
-        batch = load_message_batch(ArchivedMessage.objects.filter(pk__in=wanted).order_by("pk"), max_count)
-        start += wanted.index(batch[-1].pk) + 1 if batch else max_count
-        yield batch
+    while wanted := ordered[start : start + max_count]:
+        batch = select_batch_ids(rows.filter(match_ids(wanted)), max_count)
+        start += wanted.index(batch[-1]) + 1 if batch else max_count
+        yield from load_contents(rows.filter(match_ids(batch)))
 
 
 def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:
     """Mark archived messages as being sent, and return the IDs of those claimed. Lock the queue's keys first."""
     messages = ArchivedMessage.objects.filter(match_ids(ids))
-    available = messages.filter(match_unindexed("place", Place.HERE, SEALED_PLACES[Place.HERE]))
-    if available.update(place=Place.LEAVING, job=job) == len(ids):
+    if messages.filter(match_place_unindexed(Place.HERE)).update(place=Place.LEAVING, job=job) == len(ids):
         return set(ids)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 
@@ -206,7 +177,7 @@ def update_in_batches(messages: QuerySet[ArchivedMessage], **changes: bool) -> N
         with transaction.atomic():
             for queue in ArchivedMessage.objects.filter(pk=ids[first]).values_list("broker_id", "vhost", "queue"):
                 segments.lock_keys(*queue)
-            filter_by_ids(ArchivedMessage.objects.all(), ids[first : first + 900]).update(**changes)
+            ArchivedMessage.objects.filter(match_ids(ids[first : first + 900])).update(**changes)
 
 
 def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> set[bytes]:

@@ -147,13 +147,13 @@ class ArchivedMessage(models.Model):
     Read and erase its content with `brokers.messages.archive.contents`.
     """
 
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages", db_index=False)
     vhost = models.CharField(max_length=1020)
     queue = models.CharField(max_length=1020)
     archived_ms = models.BigIntegerField(db_column="taken_ms")
     archived_by = models.CharField(max_length=150, blank=True, default="", db_column="taken_by")
     # The job that archived the message or last sent it.
-    job = models.ForeignKey(Job, on_delete=models.SET_NULL, null=True, related_name="archived_messages")
+    job = models.ForeignKey(Job, on_delete=models.SET_NULL, null=True, related_name="archived_messages", db_index=False)
     # Where the content is. Null once the message has left.
     segment = models.ForeignKey(ArchiveSegment, on_delete=models.DO_NOTHING, null=True, related_name="messages")
     slot = models.SmallIntegerField(null=True)
@@ -203,6 +203,8 @@ class ArchivedMessage(models.Model):
                 fields=["broker", "vhost", "queue"], condition=models.Q(acknowledged=False), name="inbox_unacked"
             ),
             models.Index(fields=["place", "broker", "vhost", "queue"], name="inbox_place"),
+            # With a plain index on `job` or `broker`, SQLite would prefer it and read most of the table.
+            models.Index(fields=["job"], condition=models.Q(job__isnull=False), name="inbox_job"),
             models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="inbox_expiry"),
             models.Index(fields=["id"], condition=models.Q(properties_size=None), name="inbox_unconverted"),
         ]

@@ -5,8 +5,7 @@ from __future__ import annotations
 from django.db.models import Q, QuerySet
 
 from brokers import clock
-from brokers.large_tables import match_unindexed
-from brokers.messages.archive.place_field import SEALED_PLACES
+from brokers.messages.archive.place_field import match_place_unindexed
 from brokers.messages.archive.segments import can_decrypt
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Place
 
@@ -20,9 +19,7 @@ def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
 
 
 def get_messages_past_ttl() -> QuerySet[ArchivedMessage]:
-    return ArchivedMessage.objects.filter(
-        match_unindexed("place", SEALED_PLACES[Place.HERE]), expires_ms__lte=clock.now_ms()
-    )
+    return ArchivedMessage.objects.filter(match_place_unindexed(Place.HERE), expires_ms__lte=clock.now_ms())
 
 
 def list_unreadable_keys() -> list[int]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from django.db import connection, transaction
+from django.db import transaction
 
+from brokers.large_tables import match_ids
 from brokers.messages.archive.segments import lock_keys
 from brokers.messages.content import ContentReader
+from brokers.messages.models import ArchivedMessage
 from brokers.rabbitmq.amqp.channel import Delivery
 
 # Only a backlog fills batches of this size.
@@ -21,9 +23,10 @@ def compute_initial_group_keys(reader: ContentReader, messages: Sequence[Deliver
     return [reader.read(message).group_key for message in messages]
 
 
-def save_missing_group_keys(broker_id: int, vhost: str, queue: str, keys: Sequence[tuple[str, int]]) -> None:
-    """`keys` has pairs of a group key and a row ID."""
-    if keys:
-        with transaction.atomic(), connection.cursor() as cursor:
-            lock_keys(broker_id, vhost, queue)
-            cursor.executemany("UPDATE letters_inboxletter SET group_key = %s WHERE id = %s AND group_key = ''", keys)
+def save_missing_group_keys(broker_id: int, vhost: str, queue: str, ids_by_key: Mapping[str, list[int]]) -> None:
+    if not ids_by_key:
+        return
+    with transaction.atomic():
+        lock_keys(broker_id, vhost, queue)
+        for key, ids in ids_by_key.items():
+            ArchivedMessage.objects.filter(match_ids(ids), group_key="").update(group_key=key)

@@ -12,6 +12,8 @@ from django.db import models
 from django.db.models.functions import Cast
 from django.db.models.lookups import In
 
+from brokers.large_tables import match_unindexed
+
 SEALED_PLACES: Final = {"here": "sealed", "leaving": "sealed_out"}
 _PLACES: Final = {sealed: place for place, sealed in SEALED_PLACES.items()}
 
@@ -45,6 +47,11 @@ class PlaceField(_CharField):
 def select_stored_value(field: models.Field[Any, Any]) -> str | Cast:
     """Return the argument for `values_list` that reads any field without translation, for copying rows."""
     return Cast(field.attname, models.TextField()) if isinstance(field, PlaceField) else field.attname
+
+
+def match_place_unindexed(place: str) -> models.Q:
+    """Use this beside a list of IDs. Otherwise, SQLite reads all rows with that place."""
+    return match_unindexed("place", place, SEALED_PLACES.get(place, place))
 
 
 class _InEitherForm(In):

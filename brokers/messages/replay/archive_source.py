@@ -76,6 +76,8 @@ class ArchiveSource(StoredSource):
         erase_batch(self._queue, claimed, place, self._job.by_whom)
 
     def release(self, messages: Sequence[ReplayMessage]) -> None:
+        if messages:
+            segments.lock_keys(self._job.broker_id or 0, self.spec.vhost, self.spec.queue)
         unsent = [message.source.archive_id for message in messages if message.outcome is MessageOutcome.INTENT]
         if unsent:
             _get_rows(unsent).update(place=Place.HERE, job=None)

@@ -41,6 +41,8 @@ from brokers.rabbitmq.errors import BrokerError
 BATCH_SIZE = 200
 # The first batch is small, so that a blocked or rejecting target affects few messages.
 FIRST_BATCH_SIZE = 20
+# Archiving and deleting publish nothing, so a crash leaves no batch unconfirmed.
+REMOVAL_BATCH_SIZE = 500
 # After this long, held messages are requeued and read again. RabbitMQ's acknowledgment timeout is 30 minutes.
 PASS_AT_MOST_S = 600.0
 _CONFIRMED_WITHIN_S = 60.0
@@ -208,8 +210,8 @@ class MessageMover:
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
         if self._throttle.waits_for != waited_for:
             self._saved()
-        is_target_proved = self.flight.proved or self.intake.preparer.deletes
-        room = min(BATCH_SIZE if is_target_proved else FIRST_BATCH_SIZE, allowed)
+        size = BATCH_SIZE if self.flight.proved else FIRST_BATCH_SIZE
+        room = min(REMOVAL_BATCH_SIZE if self.intake.preparer.deletes else size, allowed)
         if self._limits.may_fail is not None:
             # Never have more messages in flight than may still fail.
             room = min(room, self._limits.may_fail - self.failed_count - in_flight)

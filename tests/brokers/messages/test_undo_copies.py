@@ -36,6 +36,7 @@ def shop(any_broker, vhost):
 @pytest.fixture
 def here(any_broker, monkeypatch):
     monkeypatch.setattr(mover, "BATCH_SIZE", 10)
+    monkeypatch.setattr(mover, "REMOVAL_BATCH_SIZE", 10)
     monkeypatch.setattr(mover, "FIRST_BATCH_SIZE", 10)
     return register_test_broker(any_broker)
 

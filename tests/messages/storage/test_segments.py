@@ -9,6 +9,7 @@ import pytest
 from cryptography.fernet import Fernet
 from django.core.management import call_command
 from django.db import connection
+from django.test.utils import CaptureQueriesContext
 
 from brokers import clock
 from brokers.collect.disk import DiskSpace
@@ -24,6 +25,7 @@ from tests.shell.api.conftest import make_api_client
 from tests.support.archive import archive_bodies, archive_like_1_1, list_segment_bodies, make_deliveries, read_body
 from tests.support.builders import make_user
 from tests.support.pages import signed_in
+from tests.support.scans import index_archives
 
 ROWS = ArchivedMessage.objects.order_by("pk")
 
@@ -177,3 +179,27 @@ def test_low_disk_space_stops_archiving_but_not_safety_copies(shop, monkeypatch)
         space.require_archive_space()
     safety_copies.store_safety_copies(shop, "/", "dead", [(*make_deliveries([b"a"]), "")], "")
     assert list_segment_bodies() == [b"a"]
+
+
+@pytest.mark.gate
+def test_a_backlog_has_its_group_before_and_after_it_is_indexed(shop):
+    archive_bodies(shop, [b"single"])
+    last = archive_bodies(shop, [b"backlog"] * 100)[-1]
+    key = ROWS.first().group_key
+    assert (
+        make_api_client(make_user("maya", Role.ADMINISTRATOR)).get(f"/brokers/{shop.pk}/inbox/{last}")["group"] == key
+    )
+    assert archiving.search_archive(ROWS.all(), group=key).count() == 101
+    index_archives()
+    assert ROWS.filter(group_key=key).count() == 101
+
+
+@pytest.mark.skipif(connection.vendor != "sqlite", reason="PostgreSQL plans with statistics")
+def test_frequent_queries_do_not_read_the_whole_archive(shop):
+    with CaptureQueriesContext(connection) as queries:
+        archive_storage.claim_messages_for_sending(archive_bodies(shop, [b"a"] * 200), None)
+        archive_storage.restore_unconfirmed_messages(shop, "/", "dead")
+        archiving.get_archived_messages(shop, "/", "dead").first()
+    for query in queries[-3:]:
+        plan = connection.cursor().execute(f"EXPLAIN QUERY PLAN {query['sql']}").fetchone()[-1]
+        assert "rowid=?" in plan or ("queue=?" in plan and "place=?" in plan)

@@ -53,6 +53,7 @@ class Analyzer:
     def __init__(self, editor: IndexEditor, reader: ContentReader) -> None:
         # By group number.
         self.arrivals: defaultdict[int, list[Arrival]] = defaultdict(list)
+        self.ids_by_key: defaultdict[str, list[int]] = defaultdict(list)
         self.extended_blocks: set[Block] = set()
         self.regrouping = Regrouping(editor.scan, reader)
         self._editor = editor
@@ -145,6 +146,7 @@ class Analyzer:
         for message, entry in zip(messages, entries, strict=True):
             self.regrouping.add_message(message.raw, entry.group_key, entry.failed_s, "")
             group = self._find_group(entry)
+            self.ids_by_key[entry.group_key].append(message.id)
             self.arrivals[group].append(
                 Arrival(message.archived_ms, entry.failed_s, entry.replay_token, message.job_id)
             )

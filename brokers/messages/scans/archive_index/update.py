@@ -10,6 +10,7 @@ from django.db.models import Max
 
 from brokers.auto_scans.collected import get_collected_queues
 from brokers.jobs.models import Job
+from brokers.messages.archive.group_keys import save_missing_group_keys
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.scans.analysis import has_room_for_group
@@ -61,6 +62,7 @@ class _Step:
         if is_analyzed:
             newer = list_ids_after(stored, self._manifest.last_id, STEP_MESSAGES)
             has_added_all = analyzer.add_messages(lacking + newer, STEP_MESSAGES)
+            save_missing_group_keys(scan.broker_id, scan.vhost, scan.queue, analyzer.ids_by_key)
             assign_new_variants(editor, analyzer.arrivals, analyzer.extended_blocks)
         self._save(analyzer, self._version if is_analyzed else "")
         if unverified and (has_added_all or not lacking):
