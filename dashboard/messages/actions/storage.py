@@ -38,7 +38,7 @@ def preview_storage_change(actor: Actor, changes: Mapping[str, Any]) -> Preview:
     return replace(
         preview,
         losses=tuple(
-            Loss(broker, vhost, queue, count, detail=f"Archived from {broker}.", kind="archive")
+            Loss(broker, vhost, queue, count, detail=f"archived more than {period} ago", kind="archive")
             for broker, vhost, queue, count in counts
         ),
         typed="delete",

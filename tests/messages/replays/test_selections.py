@@ -15,7 +15,7 @@ from django.test import Client
 from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job, JobAttachment
 from brokers.messages import archiving, reader
-from brokers.messages.models import ArchivedMessage, Scan
+from brokers.messages.models import ArchivedMessage, ReplayEdit, Scan
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
@@ -109,6 +109,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
     assert [entry.action for entry in actions] == ["letters.replay", "letters.delete", "letters.archive"]
     assert not JobAttachment.objects.exists()
+    assert not ReplayEdit.objects.exists()
 
 
 def test_replay_dialog_warns_if_similar_messages_failed_recently(
@@ -210,3 +211,4 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     ]
     assert "s3cret" not in json.dumps([list(Job.objects.values()), list(AuditEntry.objects.values())], default=str)
     assert not JobAttachment.objects.exists()
+    assert not ReplayEdit.objects.exists()
