@@ -15,7 +15,7 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 
 # RabbitMQ's statistics can be this much older than the poll that reads them.
 STATISTICS_DELAY_MS: Final = 15_000
-# A backlog's last messages are indexed within this time.
+# A backlog's last messages are normally indexed within this time.
 _INDEXED_MS: Final = 60_000
 
 

@@ -31,6 +31,8 @@ from dashboard.messages.queries.visible_scans import VisibleScans
 
 # Sizes are polled less often than depths. This is a small message with a stack trace.
 _ASSUMED_SIZE: Final = 2048
+# More messages than this on their way into the index are a backlog, whenever they failed.
+_MAX_ARRIVING: Final = 2000
 
 
 class Gap(StrEnum):
@@ -89,7 +91,8 @@ class QueueCoverage:
     @property
     def is_backlog_arriving(self) -> bool:
         """Whether the groups are still incomplete, as opposed to growing with new failures."""
-        return self.is_filling and (self.transfer.is_backlog if self.is_archive else self.transfer.is_unfinished)
+        is_starting = self.transfer.is_backlog if self.is_archive else self.transfer.is_unfinished
+        return self.is_filling and (is_starting or self.missing > _MAX_ARRIVING)
 
     @property
     def reason(self) -> str:

@@ -22,11 +22,12 @@ from tests.support.outcomes import Application
 from tests.support.scans import generate_spring_failures
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(1200)]
 
+DLQ = "work.dlq"
 FULL_SIZE = 40_000
 TOTAL = int(os.environ.get("WARREN_TEST_DEAD_LETTERS", FULL_SIZE))
-PATIENCE_S = 240
+PATIENCE_S = 420
 COUNT_CLICKS = "addEventListener('mousedown', () => sessionStorage.clicks = +(sessionStorage.clicks ?? 0) + 1, true)"
 
 
@@ -43,8 +44,8 @@ def fill_queue(shop: Shop) -> list[str]:
     padding = b" " * (4000 * (FULL_SIZE - min(TOTAL, FULL_SIZE)) // TOTAL)
     with shop.connection.channel() as channel:
         for body, properties in failures:
-            channel.basic_publish("", "dead", body + padding, properties)
-    shop.wait("dead", len(failures), PATIENCE_S)
+            channel.basic_publish("", DLQ, body + padding, properties)
+    shop.wait(DLQ, len(failures), PATIENCE_S)
     timeouts = (body for body, properties in failures if "timed out" in properties.headers["x-exception-message"])
     return [json.loads(body)["order_id"] for body in timeouts]
 
@@ -52,12 +53,19 @@ def fill_queue(shop: Shop) -> list[str]:
 @pytest.fixture
 def shop(production_broker, production_vhost):
     with closing(Shop(production_broker, production_vhost, None)) as shop:
+        # Spring Cloud Stream's layout: its consumers republish failures to the queue that also gets their rejects.
+        for name in ("work", "dead"):
+            shop.channel.queue_delete(name)
+        arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": DLQ}
+        shop.channel.queue_declare("work", durable=True, arguments=arguments)
+        shop.channel.queue_bind("work", "orders", "order.*")
+        shop.channel.queue_declare(DLQ, durable=True)
         yield shop
 
 
 def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
     orders = fill_queue(shop)
-    total = shop.count("dead")
+    total = shop.count(DLQ)
     config = json.dumps([{"name": "shop", **shop.broker.warren_settings}])
     server = make_dashboard(environment={"WARREN_BROKER_CONFIG": config})
     api = server.api(server.token())
@@ -84,6 +92,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         hit = page.locator(".result", has_text=orders[-3])
         hit.get_by_role("link", name="Replay group…").click(timeout=PATIENCE_S * 1000)
         found_s = time.monotonic() - started
+        expect(page.get_by_text("This page updates by itself")).to_have_count(0)
         dialog.get_by_role("button", name=f"Replay {len(orders):,}").click()
         page.wait_for_url(re.compile(r"/replays/\d+"))
         confirmed_s = time.monotonic() - started
@@ -95,6 +104,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
             f"{confirmed_s:.0f} s, {len(orders):,} messages handled after {handled_s:.0f} s."
         )
         wait_until(lambda: read_queue().get("collected") == total - len(orders), 60, "the poll counts the rest")
+    expect(page.locator("#main")).to_contain_text(f"{len(orders):,} sent, none failed again", timeout=120_000)
     assert clicks <= 6
     assert handler.processed == Counter(orders)
-    assert shop.count("dead") == shop.count("work") == 0
+    assert shop.count(DLQ) == shop.count("work") == 0
