@@ -275,7 +275,7 @@ def test_unarchived_messages_keep_their_order_and_properties(
 
 def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, vhost: str, address: Address) -> None:
     with connect(address, "Warren tests") as connection:
-        declare_and_fill(connection, "work", [])
+        connection.channel().declare_queue(b"work", ())
         here = register_test_broker(broker)
         routed = Delivery(1, False, b"amq.topic", b"order.created", b"\0\0", b"1")
         archive_storage.insert_messages(here, vhost, "work", [routed], "ada")
