@@ -30,7 +30,7 @@ def test_unsafe_queues_get_a_reason_and_no_delivery(broker, site: Site, monkeypa
     site.channel.queue_declare("temporary.dlq", durable=True, auto_delete=True)
     site.publish("temporary.dlq", 3)
     expected = {
-        "limit.dlq": "delivery limit of 5. Declare it",
+        "limit.dlq": "delivery limit of 5. A policy can’t",
         "expires.dlq": "from expiring",
         "single.dlq": "single active consumer",
         "long.dlq": "more than 50 messages. Move its messages to the archive.",
