@@ -68,8 +68,9 @@ def _measure(broker: Any, folder: Path, label: str, root: Path, size: int) -> _T
         stack.callback(broker.delete_vhost, vhost)
         with closing(Shop(broker, vhost, "quorum")) as shop:
             count = fill_with_failures(shop, size)
-        server = start_dashboard(folder / vhost, brokers=(f"{broker.management_url}#shop",), root=root)
+        server = start_dashboard(folder / vhost, brokers=(f"{broker.management_url}#shop",), root=root, wait=False)
         stack.callback(server.stop)
+        server.wait_for("/readyz", seconds=300)
         user = _User(server, vhost)
         print(f"{label} on RabbitMQ {broker.version}", flush=True)
         times = user.archive(count)
