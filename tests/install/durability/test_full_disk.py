@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -29,12 +29,18 @@ SIZE_MIB = 192
 
 @pytest.fixture
 def small_disk() -> Iterator[Path]:
-    """A mounted file system of SIZE_MIB. Not below pytest's own folder, which PostgreSQL's user may not enter."""
+    with mount_small_disk(SIZE_MIB) as place:
+        yield place
+
+
+@contextmanager
+def mount_small_disk(size_mib: int) -> Iterator[Path]:
+    """Mount a file system. Not below pytest's own folder, which PostgreSQL's user may not enter."""
     if os.geteuid() != 0:
         skip_unavailable("Mounting a small disk requires root.")
     place = Path(tempfile.mkdtemp(prefix="warren-disk-"))
     done = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={SIZE_MIB}m", "warren-test", str(place)],
+        ["mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "warren-test", str(place)],
         capture_output=True,
         text=True,
         check=False,
@@ -43,9 +49,11 @@ def small_disk() -> Iterator[Path]:
         place.rmdir()
         skip_unavailable(f"Mounting a small disk failed: {done.stderr.strip()}")
     place.chmod(0o755)
-    yield place
-    subprocess.run(["umount", "--lazy", str(place)], check=True)
-    place.rmdir()
+    try:
+        yield place
+    finally:
+        subprocess.run(["umount", "--lazy", str(place)], check=True)
+        place.rmdir()
 
 
 def fill(place: Path, leave_mib: float) -> Path:

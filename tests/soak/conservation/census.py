@@ -1,4 +1,4 @@
-"""Lists the messages in the dead-letter queues and in the archive's table, without using Warren's code."""
+"""Lists the messages in the dead-letter queues and in the archive, without using Warren's code."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
 from tests.soak.conservation.scenario import build_body
+from tests.soak.conservation.stored_content import UNDO, read_stored_content
 from tests.soak.kills.messages import count_ready
 from tests.soak.kills.warren import Warren
 from tests.support.waiting import wait_until
@@ -49,10 +50,11 @@ def publish_marker(channel: BlockingChannel, queue: str, body: bytes = MARKER) -
 
 def take_census(channel: BlockingChannel, warren: Warren, vhost: str, dlqs: Iterable[str]) -> list[Stored]:
     found = [message for dlq in dlqs for message in _peek(channel, dlq)]
-    sql = "SELECT queue, place, properties, body FROM letters_inboxletter WHERE vhost = ? AND length(body) > 0"
-    for dlq, place, encoded, body in warren.query_database(sql, vhost):
-        if not body.startswith(MARKER):
-            found.append(_identify(pika.BasicProperties().decode(encoded), body, dlq, place))
+    for one in read_stored_content(warren, vhost):
+        # Every replayed message has an undo copy, so counting those would hide any loss.
+        if one.place != UNDO and not one.body.startswith(MARKER):
+            properties = pika.BasicProperties().decode(one.properties)
+            found.append(_identify(properties, one.body, one.queue, one.place))
     return found
 
 

@@ -10,6 +10,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 from tests.support.waiting import wait_until
@@ -18,6 +19,36 @@ from tests.support.waiting import wait_until
 _OPEN = b"\x00\x0a\x00\x28"
 # Those of basic.consume and basic.get.
 _READ = re.compile(b"\x00\x3c\x00[\x14\x46]")
+# A basic.ack frame from its size on, and the start of a basic.publish.
+_ACK = b"\x00\x00\x00\x0d\x00\x3c\x00\x50"
+_PUBLISH = b"\x00\x3c\x00\x28\x00\x00"
+
+
+@dataclass
+class Hold:
+    """Stops a vhost's connections at their first ack, or once Warren has sent this many `publishes`."""
+
+    publishes: int
+    # Whether the data that triggers the hold is held too.
+    loses_data: bool
+    is_reached: threading.Event = field(default_factory=threading.Event)
+    is_released: threading.Event = field(default_factory=threading.Event)
+    disconnects: bool = False
+
+    def forward(self, broker: socket.socket, data: bytes) -> None:
+        self.publishes -= data.count(_PUBLISH)
+        is_due = _ACK in data or (_PUBLISH in data and self.publishes <= 0)
+        if is_due and self.loses_data:
+            self._wait()
+        broker.sendall(data)
+        if is_due:
+            self._wait()
+
+    def _wait(self) -> None:
+        self.is_reached.set()
+        self.is_released.wait()
+        if self.disconnects:
+            raise ConnectionAbortedError
 
 
 class Network(socketserver.ThreadingTCPServer):
@@ -32,6 +63,7 @@ class Network(socketserver.ThreadingTCPServer):
         self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
         self.is_up = True
         self.relays: set[_Relay] = set()
+        self.holds: dict[str, Hold] = {}
         self.read_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -50,6 +82,13 @@ class Network(socketserver.ThreadingTCPServer):
 
     def is_stalled(self, vhost: str) -> bool:
         return any(relay.is_stalled for relay in self._list_relays(vhost))
+
+    def release_holds(self, *, disconnects: bool) -> None:
+        """Let the held connections continue, or close them and drop their data."""
+        while self.holds:
+            _, hold = self.holds.popitem()
+            hold.disconnects = disconnects
+            hold.is_released.set()
 
     def close(self) -> None:
         self.shutdown()
@@ -98,5 +137,7 @@ class _Relay(socketserver.BaseRequestHandler):
                 self.has_read = True
         if self.should_stall and b"x-warren-replay" in data:
             self.is_stalled = True
-        if not (self.is_stalled and self.loses_publishes):
+        if hold := self.server.holds.get(self.vhost):
+            hold.forward(broker, data)
+        elif not (self.is_stalled and self.loses_publishes):
             broker.sendall(data)

@@ -123,12 +123,8 @@ class Run:
         self.clean()
 
     def clean(self) -> None:
-        self._end_watches()
+        self._warren.end_watches(self.vhost)
         self._broker.delete_vhost(self.vhost)
-
-    def _end_watches(self) -> None:
-        """Warren watches each replay for five minutes. With hundreds of them, that would take most of the CPU."""
-        self._warren.query_database("UPDATE jobs_job SET follow_up_ms = NULL WHERE instr(params, ?)", self.vhost)
 
     def _connect(self) -> None:
         self._application.connect(self._broker, self.vhost)
@@ -146,7 +142,7 @@ class Run:
             self._end_step()
 
     def _begin_step(self, step: Step) -> None:
-        self._end_watches()
+        self._warren.end_watches(self.vhost)
         self._history.append(step)
         self._job_ids = []
         if step.from_archive and any((one.dlq, one.place) == (step.dlq, "queue") for one in self._stored):

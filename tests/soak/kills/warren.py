@@ -11,16 +11,19 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 import psutil
+import psycopg
 import requests
+from cryptography.fernet import Fernet
 
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
+from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, sign_in, start_dashboard
 from tests.support.processes import list_process_tree
 
 # Generous, because startup is slow on an overloaded machine.
@@ -37,18 +40,28 @@ class RefusedError(Exception):
 class Warren:
     """One installation with one broker. WARREN_TEST_CHECKOUT selects another checkout to run."""
 
-    def __init__(self, folder: Path, broker: TestBroker, **broker_fields: Any) -> None:
+    def __init__(self, folder: Path, broker: TestBroker, *, database_url: str = "", **broker_fields: Any) -> None:
         self._folder = folder
-        self._environment = {"WARREN_PORT": str(free_port())}
+        self.secret_key = Fernet.generate_key().decode()
+        self._environment = {"WARREN_PORT": str(free_port()), "WARREN_SECRET_KEYS": self.secret_key}
+        if database_url:
+            self._environment["WARREN_DATABASE_URL"] = database_url
         self._root = None
         if OTHER_CHECKOUT:
             self._root = Path(OTHER_CHECKOUT).resolve()
-        else:
+        elif not database_url:
             _prepare_data_dir(folder)
         self._server = self._start_server()
         self._api = self._server.api(self._server.token(seconds=STARTS_WITHIN_S))
         self._api.trust_env = False
-        self._database = sqlite3.connect(folder / DATABASE, timeout=60, isolation_level=None, check_same_thread=False)
+        self.url = self._server.url
+        self._is_sqlite = not database_url
+        if database_url:
+            self._database = psycopg.connect(database_url, autocommit=True)
+        else:
+            self._database = sqlite3.connect(
+                folder / DATABASE, timeout=60, isolation_level=None, check_same_thread=False
+            )
         self._database_lock = threading.Lock()
         self.log = ""
         # The user that docs/dead-letters.md recommends.
@@ -72,12 +85,17 @@ class Warren:
         row = {"configure": r"^warren\.(safety|replay)\.", "write": ".*", "read": ".*"}
         broker.api("PUT", f"permissions/{quote(vhost, safe='')}/{_ACTING}", row)
 
+    @cached_property
+    def browser(self) -> requests.Session:
+        """A session that is signed in as the administrator."""
+        return sign_in(self._server)
+
+    def find_process(self, name: str) -> psutil.Process:
+        return psutil.Process(self._server.child_pids()[name])
+
     def kill(self, what: str) -> None:
         """Send SIGKILL to one of Warren's processes, or to all of them if `what` is "warren"."""
-        if what == "warren":
-            processes = list_process_tree(self._server.process.pid)
-        else:
-            processes = [psutil.Process(self._server.child_pids()[what])]
+        processes = list_process_tree(self._server.process.pid) if what == "warren" else [self.find_process(what)]
         for process in processes:
             with suppress(psutil.NoSuchProcess):
                 process.send_signal(signal.SIGKILL)
@@ -110,8 +128,8 @@ class Warren:
                 time.sleep(0.2)
                 continue
             if answer.ok:
-                is_json = answer.headers["Content-Type"].startswith("application/json")
-                return answer.json() if is_json else answer.text
+                is_json = answer.headers.get("Content-Type", "").startswith("application/json")
+                return answer.json() if is_json and answer.content else answer.text
             if answer.status_code not in {409, 503} or time.monotonic() > end:
                 raise RefusedError(f"{method} {path}: {answer.status_code} {answer.text[:500]}")
             time.sleep(0.5)
@@ -138,7 +156,17 @@ class Warren:
     def query_database(self, sql: str, *values: object) -> list[Any]:
         """Run a statement on Warren's database, without using its code."""
         with self._database_lock:
-            return self._database.execute(sql, values).fetchall()
+            cursor = self._database.execute(sql if self._is_sqlite else sql.replace("?", "%s"), values)
+            return cursor.fetchall() if cursor.description else []
+
+    def end_watches(self, vhost: str) -> None:
+        """Warren watches each replay for five minutes. With hundreds of them, that would take most of the CPU."""
+        self.query_database("UPDATE jobs_job SET follow_up_ms = NULL WHERE source LIKE ?", f"%{vhost}%")
+
+    def truncate_write_ahead_log(self) -> None:
+        """Make SQLite's next writes need new disk space."""
+        if self._is_sqlite:
+            self.query_database("PRAGMA wal_checkpoint(TRUNCATE)")
 
     def _start_server(self) -> DashboardServer:
         server = start_dashboard(self._folder, environment=self._environment, wait=False, root=self._root)

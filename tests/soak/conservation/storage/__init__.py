@@ -1,0 +1,1 @@
+"""Interrupts collecting and undo with real faults, and counts the messages afterward."""
