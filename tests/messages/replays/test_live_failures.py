@@ -3,10 +3,10 @@
 from contextlib import contextmanager
 
 import pytest
+
 from brokers.auto_scans.collecting import job as collecting_job
 from brokers.auto_scans.collecting.schedule import start_collecting
-
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.auto_scans.models import AutoScanRule
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
 from brokers.messages import peeking
@@ -15,9 +15,12 @@ from brokers.messages.models import ArchiveSettings, RepeatFailure
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch import collecting, failures
 from brokers.messages.replay.watch.repeat_failures import delete_old_failures
+from dashboard.accounts.audit import get_startup_actor
+from dashboard.messages.actions.auto_scans import load_rule, save_rule
+from dashboard.messages.actions.put_back import start_undo_put_back
+from tests.support.collecting import collect_now, confirm_collecting
 from tests.support.messages import Shop, register_test_broker, replay, run_job_inline
 from tests.support.outcomes import Application, check_result, expire_numbers, repeating, wait_for_headline
-from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]
 PAGE = {"target": Target("own_queue"), "pause_on_failures": True, "max_backlog": 100, "allow_policy": True}
@@ -41,15 +44,14 @@ class Incident:
     def replay(self, **options):
         return replay(self.row, self.vhost, **PAGE | {"from_archive": self._is_collected} | options)
 
-    def raise_delivery_limit(self):
-        policy = {"pattern": "^dead$", "apply-to": "queues", "definition": {"delivery-limit": 1_000_000}}
-        if self.shop.broker.version.startswith("4."):
-            self.shop.broker.api("PUT", f"policies/{self.vhost}/limit", policy)
+    def leave_in_queue(self):
+        """Add the rule for automatic scans, with its policy."""
+        rule = load_rule(self.row, self.vhost, "dead")
+        rule.raise_delivery_counts = True
+        save_rule(get_startup_actor(), rule, [(self.vhost, "dead")], allow_policy=True)
 
     def start_collecting(self):
-        self.raise_delivery_limit()
-        rule = AutoScanRule.objects.create(broker=self.row, mode="collect")
-        CollectedQueue.objects.create(broker=self.row, rule=rule, vhost=self.vhost, queue="dead")
+        confirm_collecting(self.row, self.vhost, "dead")
         self._is_collected = True
         self.collect_all()
 
@@ -58,8 +60,8 @@ class Incident:
             assert run_job_inline(job).state == "done"
 
     def collect_all(self):
-        CollectedQueue.objects.update(attempted_ms=0)
-        wait_until(lambda: self.collect_if_due() or not self.shop.count("dead"), 60, "the queue is collected")
+        collect_now(self.row)
+        assert self.shop.count("dead") == 0
 
     @contextmanager
     def serve(self, live=(LIVE_FAILURE,)):
@@ -96,16 +98,25 @@ def no_peeks(monkeypatch):
     monkeypatch.setattr(peeking, "peek_queue", lambda *_, **__: pytest.fail("Warren peeked."))
 
 
-@pytest.mark.parametrize(("bad", "headline"), [(0, "600 sent, none failed again"), (12, "12 of 600 failed again")])
-def test_left_in_queue_healthy_replay(incident, bad, headline):
+@pytest.mark.parametrize(
+    ("has_rule", "bad", "headline"),
+    [
+        (False, 0, "600 sent, none failed again"),
+        (False, 12, "12 of 600 failed again"),
+        (True, 12, "12 of 600 failed again"),
+    ],
+)
+def test_left_in_queue_healthy_replay(incident, has_rule, bad, headline):
     expire_numbers(incident.shop, 2600)
     incident.fails = lambda number: bad and number % 50 == 0
+    if has_rule:
+        incident.leave_in_queue()
     with incident.serve():
-        job = incident.replay(first=600, rate=60)
+        job = incident.replay(first=600, rate=60, allow_policy=not has_rule)
         assert job.state == "done", job.detail
-        wait_for_headline(job, headline if incident.is_countable else "Up to")
+        wait_for_headline(job, headline if incident.is_countable or has_rule else "Up to")
     assert (len(incident.failed), incident.unrelated > 120) == (bad, True)
-    assert incident.shop.broker.api("GET", f"policies/{incident.vhost}") == []
+    assert len(incident.shop.broker.api("GET", f"policies/{incident.vhost}")) <= has_rule
     assert not get_stored_messages().exists()
 
 
@@ -127,9 +138,8 @@ def test_script_needs_allow_policy_for_late_failures(incident):
     with Application(incident.shop, lambda _: True):
         wait_for_headline(allowed, "5 of 5" if incident.is_countable else "Up to 5 of 5")
         wait_for_headline(script, "5 of 5" if incident.shop.broker.version < "4" else "Up to 5 of 5")
-        # Automatic scans require this policy.
-        incident.raise_delivery_limit()
-        wait_for_headline(script, "5 of 5" if incident.is_countable else ("5 of 5", "Up to 5 of 5"))
+        incident.leave_in_queue()
+        wait_for_headline(script, "5 of 5")
 
 
 @pytest.mark.parametrize(("good", "state"), [(700, "done"), (0, "paused"), (300, "paused")])
@@ -185,7 +195,7 @@ def test_replay_peeks_if_collecting_stops(incident, monkeypatch, cause):
     with incident.serve(), repeating(incident.collect_if_due, 300 if cause == "no worker" else 0.5):
         job = incident.replay(rate=60)
         assert job.state == "done", job.detail
-        wait_for_headline(job, "8 of 400" if incident.is_countable else ("8 of 400", "Up to"))
+        wait_for_headline(job, "8 of 400 failed again")
     # Collecting sees the same messages again.
     ArchiveSettings.objects.all().delete()
     AutoScanRule.objects.all().delete()
@@ -229,3 +239,15 @@ def test_collected_failures_without_headers_give_a_bound(incident, no_peeks):
         incident.shop.channel.basic_publish("", "dead", body)
     incident.collect_all()
     wait_for_headline(job, "Up to 2 of 4 failed again")
+
+
+def test_messages_put_back_in_the_archive_are_not_failures(incident, no_peeks):
+    incident.shop.channel.basic_publish("", "dead", b"no headers")
+    expire_numbers(incident.shop, 4)
+    incident.start_collecting()
+    deletion = incident.replay(target=Target("nowhere"), first=1, keeps_undo=True)
+    AutoScanRule.objects.all().delete()
+    job = incident.replay()
+    assert run_job_inline(start_undo_put_back(get_startup_actor(), deletion)).counts["put_back"] == 1
+    with Application(incident.shop):
+        wait_for_headline(job, "4 sent, none failed again")

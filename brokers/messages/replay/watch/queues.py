@@ -39,7 +39,10 @@ def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int
     job_ids = set()
     rows = batches.values_list("job_id", "outcomes", "job__params__inbox", "job__params__target__kind")
     for job_id, codes, from_archive, kind in rows:
-        if not from_archive and kind != "inbox":
+        if from_archive and kind == "inbox":
+            # These rows came from undo copies.
+            removed -= len(codes)
+        elif not from_archive and kind != "inbox":
             removed += sum(map(bytes(codes).count, REMOVED))
             if not _DOUBTED.isdisjoint(bytes(codes)):
                 job_ids.add(job_id)
