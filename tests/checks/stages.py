@@ -118,6 +118,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/permissions",
     "--ignore=tests/install/supervisor/test_hung_processes.py",
     "--ignore=tests/releases/test_archive_upgrade.py",
+    "--ignore=tests/messages/replays/test_live_failures.py",
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
     "--ignore=tests/soak/test_channel_limit.py",
@@ -309,11 +310,31 @@ RELEASE = (
             f"conservation-{version}",
             "About 100 generated replay histories, 25 of them with kills",
             # -rP prints the totals.
-            (*_pytest("soak/test_conservation.py", workers=2), "--dist=load", "-raP"),
+            (*_pytest("soak/test_conservation.py", workers=2), "--dist=load", "-raP", "-k", "test_replays"),
             (version,),
             {"WARREN_TEST_SOAK": "full"},
         )
         for version in (OLDEST, NEWEST)
+    ),
+    *(
+        Stage(
+            f"storage-{name}",
+            "Collecting and undo at their size limits, with a full disk, a killed worker and a killed broker",
+            (*_pytest("soak/test_conservation.py", workers=0), "-raP", "-k", f"test_collecting and {site}"),
+            (version,),
+        )
+        for name, site, version in (
+            ("sqlite", "sqlite", NEWEST),
+            ("postgresql", "postgresql", NEWEST),
+            ("cluster", "cluster", NEWEST),
+            (OLDEST, "sqlite", OLDEST),
+        )
+    ),
+    Stage(
+        "outcomes",
+        "Replay outcomes beside unrelated failures, on queues that are and aren't collected",
+        _pytest("messages/replays/test_live_failures.py"),
+        (OLDEST, "4.0", NEWEST),
     ),
     Stage(
         "open-dashboard",

@@ -38,7 +38,7 @@ class Hold:
     def forward(self, broker: socket.socket, data: bytes) -> None:
         self.publishes -= data.count(_PUBLISH)
         is_due = _ACK in data or (_PUBLISH in data and self.publishes <= 0)
-        if is_due and self.loses_data:
+        if self.is_reached.is_set() or (is_due and self.loses_data):
             self._wait()
         broker.sendall(data)
         if is_due:

@@ -138,6 +138,7 @@ class DeleteFromQueue(Operation):
 
 
 class DeleteFromArchive(Operation):
+    numbers = range(1000)
     uses_broker = False
 
     def prepare(self) -> None:
@@ -145,9 +146,14 @@ class DeleteFromArchive(Operation):
         self._collect()
 
     def start(self) -> None:
-        self.user.delete(archived="1", rate="60")
+        self.user.delete(archived="1", rate="8")
 
     def finish(self) -> None:
+        """Once the slow job has continued, cancel it and delete the rest."""
+        left = self.count_archived()
+        wait_until(lambda: self.user.resume_if_paused() or self.count_archived() < left, WAIT_S, "the job continues")
+        self.user.cancel_job()
+        self.user.delete(archived="1")
         self.user.finish_job()
         self._require({UNDO: self.numbers})
         self._put_back_all_copies()

@@ -36,7 +36,8 @@ def play_fault(site: Site, fault: str, queue_type: str, seed: int) -> Counter[st
         worker = site.warren.find_process("jobs")
         try:
             _start_and_freeze(site, operations, worker, chance)
-            assert [one.name for one in operations if not one.is_partly_done()] == []
+            missed = [one.name for one in operations if not one.is_partly_done()]
+            assert not missed, f"The fault would not interrupt {missed}."
             _FAULTS[fault](site, worker)
         finally:
             _release(site, worker)
@@ -79,7 +80,7 @@ class _CollectPastLimit(Collect):
 
 
 class _DeletePastLimit(DeleteFromArchive):
-    numbers = range(4000, 4400)
+    numbers = range(20_000, 20_200)
 
 
 @contextmanager
@@ -106,7 +107,7 @@ def _start_and_freeze(site: Site, operations: list[Operation], worker: psutil.Pr
 
     held = [operation for operation in operations if operation.uses_broker]
     for operation in held:
-        site.network.holds[operation.vhost] = Hold(chance.randint(1, 150), loses_data=chance.random() < 0.5)
+        site.network.holds[operation.vhost] = Hold(chance.randint(10, 150), loses_data=chance.random() < 0.5)
     _run_all(held, start)
     site.warren.truncate_write_ahead_log()
     for operation in operations[len(held) :]:

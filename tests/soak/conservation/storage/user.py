@@ -71,12 +71,20 @@ class User:
             self._post(f"replays/{job_id}/settle", {"again": group["again"], "lines": group["lines"]})
             self.finish_job()
 
-    def _has_job_ended(self) -> bool:
+    def cancel_job(self) -> None:
+        self._post(f"replays/{self.job_id}/cancel", {})
+        wait_until(self._has_job_ended, WAIT_S, "the job is canceled")
+
+    def resume_if_paused(self) -> None:
+        """Only a lack of space may pause a job."""
         job_id, state, status = self.list_jobs()[-1]
         if state == "paused":
             assert "space" in status, status
             self._post(f"replays/{job_id}/resume", {})
-        return state in ENDED
+
+    def _has_job_ended(self) -> bool:
+        self.resume_if_paused()
+        return self.list_jobs()[-1][1] in ENDED
 
     def _post(self, path: str, body: dict[str, Any]) -> Any:
         return self._warren.call_api("POST", path, json=body, seconds=30)
