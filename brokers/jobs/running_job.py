@@ -81,6 +81,9 @@ class RunningJob:
         if self._ending.is_set():
             raise StopJob(Reason.ENDING)
         if self._request == JobRequest.PAUSE:
+            if self.job.asked == JobRequest.PAUSE:
+                # An earlier worker may have paused the job, and then failed to save its state.
+                self.detail = self.job.detail
             raise StopJob(Reason.PAUSED)
 
     def save_progress(
@@ -107,7 +110,7 @@ class RunningJob:
     def pause(self, detail: str) -> NoReturn:
         """Pause the job until a user resumes it. `detail` gives the reason."""
         with self.transaction():
-            Job.objects.filter(pk=self.job.pk, asked=JobRequest.NOTHING).update(asked=JobRequest.PAUSE)
+            Job.objects.filter(pk=self.job.pk, asked=JobRequest.NOTHING).update(asked=JobRequest.PAUSE, detail=detail)
         self.detail = detail
         raise StopJob(Reason.PAUSED)
 

@@ -316,3 +316,19 @@ def test_completion_signal_is_sent_before_the_job_is_saved(runs: Runs, worker: W
     finally:
         job_ended.disconnect(listen)
     assert heard == [(JobState.DONE, JobState.RUNNING), (JobState.CANCELLED, JobState.QUEUED)]
+
+
+def test_interrupted_pause_keeps_its_reason(runs: Runs) -> None:
+    def pause_on_a_full_disk(run: RunningJob) -> None:
+        run.raise_if_stop_requested()
+        with pytest.raises(StopJob):
+            run.pause("No space.")
+        raise OperationalError
+
+    runs(pause_on_a_full_disk)
+    job = services.create_job("test", title="Test")
+    with pytest.raises(OperationalError):
+        worker_module.run_job_now(job.pk)
+    Job.objects.update(claimed_until_ms=0)
+    worker_module.run_job_now(job.pk)
+    assert wait_for(job, JobState.PAUSED).detail == "No space."
