@@ -267,14 +267,17 @@ RELEASE = (
     Stage(
         "messages-4.0",
         "Reading, moving and deleting messages, under this version's delivery limits",
-        _pytest(
-            "brokers/messages",
-            "common/confirmations",
-            "messages/pages",
-            "messages/reading",
-            "messages/replays",
-            "messages/scans",
-            markers="version",
+        (
+            *_pytest(
+                "brokers/messages",
+                "common/confirmations",
+                "messages/pages",
+                "messages/reading",
+                "messages/replays",
+                "messages/scans",
+                markers="version",
+            ),
+            *_WITHOUT_OWN_STAGES,
         ),
         ("4.0",),
     ),

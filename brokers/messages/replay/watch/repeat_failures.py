@@ -22,7 +22,7 @@ from brokers.messages.replay.watch.queues import REMOVED
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import SENT_BY
+from brokers.rabbitmq.deaths import FAILED_IN, SENT_BY
 
 _MAX_ID_BYTES = 64
 
@@ -46,14 +46,14 @@ class SentMessages:
         """Return whether a new failure has nothing that could show where it came from."""
         if SENT_BY in message.properties or not may_drop_headers(message.properties, message.body):
             return False
-        if self.job.counts.get("possible_loss") and self._is_original(message):
+        if FAILED_IN in message.properties or (self.job.counts.get("possible_loss") and self._is_original(message)):
             return False
         # A ledger from 1.1 has no IDs.
         return not (hash_body_id(message.body) and self._body_ids)
 
     def _is_original(self, message: Delivery | RawMessage) -> bool:
-        """Return whether a message is one that the replay removed, and that a crash has restored."""
-        return hash_message(message) in self._digests
+        """Return whether a message is one that the replay removed, and that a crash or *Put back* has restored."""
+        return FAILED_IN in message.properties or hash_message(message) in self._digests
 
     @cached_property
     def _body_ids(self) -> set[bytes]:

@@ -8,7 +8,7 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import ExitStack, contextmanager, suppress
 from random import Random
 
@@ -153,11 +153,13 @@ _FAULTS = {"worker": _kill_worker, "broker": _kill_broker, "disk": _fill_disk}
 
 
 def _run_all(operations: list[Operation], phase: Callable[[Operation], None]) -> None:
+    began = time.monotonic()
     with ThreadPoolExecutor(len(operations)) as pool:
-        futures = {operation: pool.submit(phase, operation) for operation in operations}
+        futures = {pool.submit(phase, operation): operation for operation in operations}
+        print(*(f"{futures[one].name} {time.monotonic() - began:.0f} s" for one in as_completed(futures)), sep=", ")
     errors = [
         f"{operation.name}: {''.join(traceback.format_exception(error, limit=-3))}Jobs: {operation.user.list_jobs()}"
-        for operation, future in futures.items()
+        for future, operation in futures.items()
         if (error := future.exception())
     ]
     if errors:

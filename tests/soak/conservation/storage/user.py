@@ -62,6 +62,10 @@ class User:
         job_id = self.job_id
         wait_until(self._has_job_ended, WAIT_S, "the job ends")
         job = self._warren.call_api("GET", f"replays/{job_id}")
+        if job["is_put_back"] and job["state"] == "failed" and "Free up disk space" in job["sentence"]:
+            self.put_back(job["undo_of"])
+            self.finish_job()
+            return
         assert job["state"] == "done", job
         if not job["counts"]["in_doubt"]:
             return
