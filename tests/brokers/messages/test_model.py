@@ -181,7 +181,7 @@ def model(monkeypatch):
 
     monkeypatch.setattr(facts, "fetch_queue_info", read_queue)
     monkeypatch.setattr(facts, "get_queue_amqp_address", lambda *_: None)
-    for module in (peeking, archiving, archive_pass, queue_pass, run):
+    for module in (peeking, queue_counts, archiving, archive_pass, queue_pass, run):
         monkeypatch.setattr(module, "connect", made.connect)
     for module in (archive_pass, queue_pass, run):
         monkeypatch.setattr(module, "get_amqp_address", lambda *_: None)

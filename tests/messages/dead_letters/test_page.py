@@ -13,7 +13,7 @@ from django.test import Client
 
 from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from brokers.metrics import read as lag_read
+from brokers.metrics import collected
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.latest_snapshot import get_latest_snapshot
@@ -157,7 +157,7 @@ def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkey
 
     def read_each(*arguments: Any, **more: Any) -> SeriesByObject:
         asked.append((list(arguments[2]), (arguments[5] - arguments[4]) // last_day.STEP_MS))
-        return lag_read.read_metrics_with_collected(*arguments, **more)
+        return collected.read_metrics_with_collected(*arguments, **more)
 
     monkeypatch.setattr(last_day, "read_metrics_with_collected", read_each)
     [slot] = [one.slot for one in BrokerObject.objects.filter(name="orders.dlq")]
