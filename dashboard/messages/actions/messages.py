@@ -15,6 +15,7 @@ from brokers.messages import archiving
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
 from brokers.messages.archiver import ArchiveResult
+from brokers.messages.errors import ArchiveFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
@@ -210,7 +211,7 @@ def _audit_message_action(
     ):
         try:
             yield done
-        except (PeekRefusedError, QueueBusyError) as error:
+        except (ArchiveFullError, PeekRefusedError, QueueBusyError) as error:
             raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
 
 

@@ -20,8 +20,9 @@ from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
 from brokers.messages.reader import Reader
 from brokers.messages.replay.spec import Target
-from dashboard.accounts.audit import ActionRefusedError
+from dashboard.accounts.audit import ActionRefusedError, get_startup_actor
 from dashboard.accounts.models import AuditEntry
+from dashboard.messages.actions.messages import archive_messages
 from tests.messages.auto_scans.site import build_body
 from tests.support.collecting import collect_now, confirm_collecting
 from tests.support.messages import enqueue_replay, replay
@@ -183,6 +184,8 @@ def test_messages_stay_until_the_archive_can_take_them(site, monkeypatch):
     collect_now(site.broker)
     left = 100 - len(read_archive())
     assert "size limit" in get_reason()
+    with pytest.raises(ActionRefusedError, match="size limit"):
+        archive_messages(get_startup_actor(), site.broker, site.vhost, QUEUE, 1)
     assert site.count(QUEUE)[0] == left >= 60
 
     ArchiveSettings.objects.update(archive_limit_bytes=1 << 30)
