@@ -41,7 +41,7 @@ def fill_queue(shop: Shop) -> list[str]:
     """Publish failures of all kinds in mixed order, and return the orders of the largest group in queue order."""
     failures = list(generate_spring_failures(TOTAL))
     random.Random(1).shuffle(failures)
-    padding = b" " * (4000 * (FULL_SIZE - min(TOTAL, FULL_SIZE)) // TOTAL)
+    padding = b" " * (2200 * (FULL_SIZE - min(TOTAL, FULL_SIZE)) // TOTAL)
     with shop.connection.channel() as channel:
         for body, properties in failures:
             channel.basic_publish("", DLQ, body + padding, properties)
