@@ -107,7 +107,7 @@ def read_message(
     return Message(headers, properties, body, decoded, exchange, routing_key, libraries)
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=64)
 def _read_headers(properties: bytes) -> tuple[bytes, Mapping[bytes, bytes], frozenset[bytes]]:
     """Return the readable properties, their headers and their markers. A message is read several times in a row."""
     try:

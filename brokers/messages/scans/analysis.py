@@ -16,7 +16,12 @@ from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, renumber
-from brokers.messages.scans.extract import ERROR, IndexEntry, extract_index_entry, get_analysis_version
+from brokers.messages.scans.extract import (
+    ERROR,
+    IndexEntry,
+    get_analysis_version,
+    iter_index_entries,
+)
 from brokers.messages.scans.fields import Column, FieldCollector
 from brokers.messages.scans.group_rows import (
     MAX_GROUPS,
@@ -114,9 +119,10 @@ class _Analyzer:
         messages = store.read_chunk(self._scan, ScanChunk.Kind.MESSAGES, list[store.StoredMessage], segment.number)
         before = records[["group", "added", "removal"]].tolist()
         entries, analyzed = [], []
-        for message, (last_group, added, removal) in zip(messages, before, strict=True):
+        extracted = iter_index_entries(self._reader, [message.raw for message in messages])
+        for message, found, (last_group, added, removal) in zip(messages, extracted, before, strict=True):
             running.raise_if_stop_requested()
-            entry = extract_index_entry(self._reader, message.raw)
+            entry = found
             if not message.has_content:
                 entry = msgspec.structs.replace(
                     entry, group_key=index.group_keys[last_group], fields={}, search_text=""

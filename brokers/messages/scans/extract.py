@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterator, Sequence
 from hashlib import blake2b
 from itertools import islice
 from typing import Final
@@ -32,6 +32,8 @@ _MAX_KEY_FIELD_TEXT: Final = 120
 SEPARATOR: Final = ", "
 # The field that holds the exception message.
 ERROR: Final = "error"
+# At most half the size of the caches of parsed properties. Each message can decompress to `MAX_BYTES`.
+_BATCH: Final = 16
 _LONG_TEXT: Final = 40
 _ASCII: Final = bytes(range(0x80))
 _MAX_MESSAGE: Final = 500
@@ -74,43 +76,68 @@ def get_analysis_version(reader: ContentReader) -> str:
 
 def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntry:
     """Decode and mask a message, and return its index entry."""
-    content = reader.read(message)
-    masked, route = content.masked_message, _build_route(content.unmasked_origin)
-    shown_route = _build_route(content.origin) if content.masked_value_count else route
-    if route is not None and route != shown_route:
-        masked_key = shown_route.routing_key if shown_route else MASK.encode()
+    return _extract_batch(reader, [message])[0]
+
+
+def iter_index_entries(reader: ContentReader, messages: Sequence[RawMessage]) -> Iterator[IndexEntry]:
+    for start in range(0, len(messages), _BATCH):
+        yield from _extract_batch(reader, messages[start : start + _BATCH])
+
+
+def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> list[IndexEntry]:
+    """Run each step for all messages before the next step, which measures about a third faster than one by one."""
+    tokens = [read_replay_id(message.properties) for message in messages]
+    times = [read_failure_time(message.properties, message.body) for message in messages]
+    contents = [reader.read(message) for message in messages]
+    sizes = [max(content.size, len(content.body.data)) for content in contents]
+    keys = [content.group_key for content in contents]
+    routes = [_build_routes(content) for content in contents]
+    metadata = [_build_metadata(content, shown) for content, (_, shown) in zip(contents, routes, strict=True)]
+    texts = list(map(_build_search_text, contents, metadata))
+    bodies = [list(islice(content.iter_body_fields(), _MAX_VALUES + 1)) for content in contents]
+    entries = []
+    for at, message in enumerate(messages):
+        fields = metadata[at] | _join_repeated_fields(bodies[at])
+        identity = fields.get("property.message_id", "").encode() + message.body
+        entry = IndexEntry(
+            group_key=keys[at],
+            failed_s=times[at],
+            route=routes[at][0],
+            replay_token=tokens[at],
+            replays=_read_replay_count(message.properties),
+            fields={name: value for name, value in fields.items() if value},
+            search_text=texts[at],
+            is_cut=len(bodies[at]) > _MAX_VALUES or sizes[at] > MAX_SEARCHED_BODY,
+            content_hash=int.from_bytes(blake2b(identity, digest_size=8).digest()),
+        )
+        entries.append(entry)
+    return entries
+
+
+def _build_routes(content: Content) -> tuple[Route | None, Route | None]:
+    """Return the real route and the masked one."""
+    route = _build_route(content.unmasked_origin)
+    shown = _build_route(content.origin) if content.masked_value_count else route
+    if route is not None and route != shown:
+        masked_key = shown.routing_key if shown else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
-    group, failure = content.failure_group, content.failure_details
+    return route, shown
+
+
+def _build_metadata(content: Content, route: Route | None) -> dict[str, str]:
+    """Return all fields except the body's."""
+    group = content.failure_group
     fields = {
-        ERROR: " ".join(failure.message[:_MAX_MESSAGE].split()),
+        ERROR: " ".join(content.failure_details.message[:_MAX_MESSAGE].split()),
         "exception": group.exception,
         "source_queue": group.source_queue,
         "message_type": group.message_type,
         "reason": group.reason,
     }
-    metadata = _list_metadata_fields(masked, shown_route)
-    fields |= {name: text[:MAX_VALUE_TEXT] for name, text in metadata if MASK not in text}
-    # A long ASCII header, such as a stack trace, is in the message as it is. Searching for it would be slow.
-    shown = [
-        text
-        for name, text in fields.items()
-        if len(text) < _LONG_TEXT or not (name.startswith("header.") and text.isascii())
-    ]
-    text = _build_search_text(content, [group.title, *shown])
-    body_fields = list(islice(content.iter_body_fields(), _MAX_VALUES + 1))
-    fields |= _join_repeated_fields(body_fields)
-    identity = fields.get("property.message_id", "").encode() + message.body
-    return IndexEntry(
-        group_key=content.group_key,
-        failed_s=read_failure_time(message.properties, message.body),
-        route=route,
-        replay_token=read_replay_id(message.properties),
-        replays=_read_replay_count(message.properties),
-        fields={name: value for name, value in fields.items() if value},
-        search_text=text,
-        is_cut=len(body_fields) > _MAX_VALUES or max(content.size, len(content.body.data)) > MAX_SEARCHED_BODY,
-        content_hash=int.from_bytes(blake2b(identity, digest_size=8).digest()),
-    )
+    for name, text in _list_metadata_fields(content.masked_message, route):
+        if MASK not in text:
+            fields[name] = text[:MAX_VALUE_TEXT]
+    return fields
 
 
 def summarize_group(content: Content) -> GroupSummary:
@@ -133,8 +160,15 @@ def _join_repeated_fields(pairs: list[tuple[str, str]]) -> dict[str, str]:
     return {f"body.{path}": SEPARATOR.join(texts) for path, texts in values.items()}
 
 
-def _build_search_text(content: Content, shown: Iterable[str]) -> str:
-    """Return the message's text, plus any of the values in `shown` that pages display in another form."""
+def _build_search_text(content: Content, metadata: dict[str, str]) -> str:
+    """Return the message's text, plus the values that pages display in another form."""
+    # A long ASCII header, such as a stack trace, is in the message as it is. Searching for it would be slow.
+    shown = [content.failure_group.title]
+    shown += [
+        value
+        for name, value in metadata.items()
+        if len(value) < _LONG_TEXT or not (name.startswith("header.") and value.isascii())
+    ]
     body = (content.body.data or content.masked_message.body)[:MAX_SEARCHED_BODY]
     text = b"\n".join((content.masked_message.routing_key, content.masked_message.properties, body)).decode(
         errors="replace"

@@ -118,7 +118,7 @@ def get_text_property(data: bytes, name: str) -> bytes | None:
     return None
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=64)
 def split_properties(data: bytes) -> tuple[Mapping[str, bytes], Sequence[tuple[bytes, bytes]]]:
     """Return the bytes of each property by name, and the headers without decoding their values. Raises `CodecError`."""
     values = {}
@@ -218,7 +218,7 @@ def _list_present_properties(flags: int) -> tuple[tuple[str, int], ...]:
     return tuple((name, _SIZES.get(name, 0)) for name, flag in _FLAGS.items() if flags & flag)
 
 
-@lru_cache(maxsize=8)
+@lru_cache(maxsize=64)
 def _locate_properties(data: bytes) -> tuple[tuple[str, int, int, int], ...]:
     """Return the name, size, start offset and end offset of each property that is present.
 

@@ -17,7 +17,13 @@ from brokers.messages.scans.analysis import ANALYZED_COLUMNS, get_error_kind, ha
 from brokers.messages.scans.archive_index.editor import IndexEditor
 from brokers.messages.scans.archive_index.layout import ARCHIVE_RECORD, Block, BlockRows, IndexedGroup, TextState
 from brokers.messages.scans.archive_index.reading import LoadedMessage, iter_archived_messages
-from brokers.messages.scans.extract import ERROR, IndexEntry, extract_index_entry, get_analysis_version
+from brokers.messages.scans.extract import (
+    ERROR,
+    IndexEntry,
+    extract_index_entry,
+    get_analysis_version,
+    iter_index_entries,
+)
 from brokers.messages.scans.group_rows import OTHER
 from brokers.messages.scans.records import iter_spans
 from brokers.messages.scans.regrouping import Regrouping
@@ -141,7 +147,7 @@ class Analyzer:
         self._size += size - text.size
         rows = self._editor.edit_rows(block)
         numbering = _Numbering(rows)
-        entries = [extract_index_entry(self._reader, message.raw) for message in messages]
+        entries = list(iter_index_entries(self._reader, [message.raw for message in messages]))
         values = []
         for message, entry in zip(messages, entries, strict=True):
             self.regrouping.add_message(message.raw, entry.group_key, entry.failed_s, "")
