@@ -171,7 +171,7 @@ class _CollectedQueues:
         is_same = (previous > 0) & ~np.isnan(oldest_ms) & ~(oldest_ms > self._get_previous(_OLDEST_MS))
         continued = np.where(is_same, previous + (self._snapshot.at_ms - self._last.at_ms) / 1000, np.nan)
         archived = np.maximum(self._snapshot.at_ms - oldest_ms, 0) / 1000
-        ages = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), np.fmax(continued, archived))
+        ages: Floats = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), np.fmax(continued, archived))
         return np.round(ages, 1)
 
 

@@ -69,8 +69,8 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     remaining |= Q(Exists(later))
     if spec.from_archive:  # The scan may not have the newest messages yet.
         archived = ArchivedMessage.objects.filter(place).exclude(place=Place.COPY).values("group_key")
-        scan = next((scan for scan in scans if scan.is_archive), None)
-        unscanned = archived.filter(pk__gt=load_manifest(scan).last_id if scan else 0)
+        index = next((scan for scan in scans if scan.is_archive), None)
+        unscanned = archived.filter(pk__gt=load_manifest(index).last_id if index else 0)
         if unscanned.filter(place=Place.HERE, group_key="").exists():
             return []  # These messages could belong to any group.
         replayed |= Q(key__in=archived.filter(place=Place.REPLAYED, job=job))

@@ -124,7 +124,7 @@ class _Step:
         if collected is None:
             return None
         since_ms = max(collected.confirmed_ms, self._manifest.known_until_ms)
-        job_ids = {arrival.job_id for arrivals in analyzer.arrivals.values() for arrival in arrivals} - {None}
+        job_ids = {arrival.job_id for arrivals in analyzer.arrivals.values() for arrival in arrivals if arrival.job_id}
         undone = set(Job.objects.filter(pk__in=job_ids, params__target__is_put_back=True).values_list("pk", flat=True))
 
         def is_new(arrival: Arrival) -> bool:
