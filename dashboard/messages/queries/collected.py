@@ -13,7 +13,7 @@ from brokers.units.plurals import format_message_count
 from dashboard.messages.queries.selected import read_param
 
 PEEK_ADVICE = "Read them with `warren search`, or with the queue's /scan/messages?archived=true in the API."
-REPLAY_ADVICE = 'Replay them with --from-archive, or with "inbox": true in the API.'
+REPLAY_ADVICE = 'Replay them with --from-archive, or with `"inbox": true` in the API.'
 
 
 def count_collected(broker_id: int, vhost: str, queue: str) -> int | None:
