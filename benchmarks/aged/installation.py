@@ -22,7 +22,7 @@ from django.utils.module_loading import import_string
 import brokers.clock
 from benchmarks.aged import pages, query_work
 from benchmarks.aged.queues import insert_queues
-from benchmarks.aged.records import insert_records
+from benchmarks.aged.records import insert_records, insert_stored_messages
 from benchmarks.aged.rows import Past
 from brokers.access.models import Plan, Trial
 from brokers.alerts.models import Channel, Rule
@@ -74,6 +74,7 @@ class Installation:
             Team.objects.create(name="Shop", changed_ms=0)
             insert_queues(Past(days, _END_MS, queues))
             insert_records(Past(days, _END_MS, records))
+        insert_stored_messages(_END_MS)
         if connection.vendor == "postgresql":
             # Autovacuum does this on a real server. Nothing analyzes a SQLite database.
             connection.cursor().execute("VACUUM ANALYZE")

@@ -46,7 +46,6 @@ def insert_records(past: Past) -> None:
     _insert_alerts(past)
     _insert_timeline(past)
     _insert_replays(past)
-    _insert_stored_messages(past)
     _insert_access(past)
 
 
@@ -132,7 +131,7 @@ def _insert_replays(past: Past) -> None:
     past.insert(GroupEvent, group=ID, kind="replayed", count=1, job=ID)
 
 
-def _insert_stored_messages(past: Past) -> None:
+def insert_stored_messages(now_ms: int) -> None:
     """Size limits bound these messages, so every age has the same ones, next to the rows of those that have left."""
     queue = get_queue_name(2)
     messages = [Delivery(1, False, b"", b"work", b"\0\0", b'{"order": %d}' % number) for number in range(20)]
@@ -142,7 +141,7 @@ def _insert_stored_messages(past: Past) -> None:
         insert_messages(Broker.objects.get(pk=1), "/", name, messages, "")
     ArchivedMessage.objects.filter(acknowledged=False).update(acknowledged=True)
     job = Job.objects.filter(kind="replay").latest("pk")
-    write_segments(1, "/", get_queue_name(1), messages, job_id=job.pk, expires_ms=past.end_ms + KEPT_MS)
+    write_segments(1, "/", get_queue_name(1), messages, job_id=job.pk, expires_ms=now_ms + KEPT_MS)
 
 
 def _insert_access(past: Past) -> None:

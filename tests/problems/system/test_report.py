@@ -70,7 +70,7 @@ def test_task_that_never_ran_says_why() -> None:
     assert texts[schedule.SELF_CHECK.label] == "Scheduled"
 
 
-@pytest.mark.django_db
+@pytest.mark.django_db(transaction=True)
 def test_archived_messages_without_a_recent_backup_get_a_notice() -> None:
     def describe(days: int) -> Any:
         return describe_backup(list_backup_health(now_ms() + days * DAY_MS)[0])
