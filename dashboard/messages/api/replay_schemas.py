@@ -324,8 +324,8 @@ class ReplayItem(Schema):
     broker_id: int | None = Field(description="Null if the broker was removed from Warren.")
     vhost: str
     queue: str
-    inbox: bool = Field(description="True if the messages came from Warren's archive.")
-    undo_of: int | None = Field(description="The job whose undo copies this job reads. `inbox` is then true.")
+    inbox: bool = Field(description="True if the messages came from Warren's archive or from undo copies.")
+    undo_of: int | None = Field(description="The job whose undo copies this job reads.")
     keeps_undo: bool = Field(description="True if the job keeps an undo copy of each message that it removes.")
     is_put_back: bool = Field(description="True if the job returns messages to where they came from.")
     to: Goal
