@@ -18,7 +18,7 @@ from brokers.messages.queue_lock import find_leftover_temporary_policy
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.requeue_rules import get_requeue_rules
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
+from brokers.rabbitmq.dead_letters import get_dead_letter_settings, is_named_like_dead_letter_queue
 from brokers.rabbitmq.derived_policy import is_delivery_limit_disabled
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
@@ -37,6 +37,11 @@ CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren collects only wh
 RETRY_QUEUE: Final = Obstacle(
     "This is a retry queue: RabbitMQ routes its expired messages to another queue.",
     "Collect the queue in which the messages end up.",
+)
+ROUTE_CHANGED: Final = Obstacle("The queue’s dead-letter settings have just changed.", "Wait a moment.")
+UNKNOWN_ROUTE: Final = Obstacle(
+    "The vhost has too many routes for Warren to tell whether this is a retry queue.",
+    "Remove the queue’s own dead-letter exchange.",
 )
 REPLAYING: Final = Obstacle("A job is using the queue.", "Collecting resumes when the job ends or is canceled.")
 MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.")
@@ -116,24 +121,25 @@ def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: Queu
     for applies, reason, remedy in checks:
         if applies:
             return Obstacle(reason, remedy)
-    has_route = facts.dead_letter_argument or facts.dead_letter_policy
-    if has_route and is_retry_queue(get_recent_topology(broker, vhost, unattended=True), queue):
-        return RETRY_QUEUE
-    return None
+    settings = get_dead_letter_settings(queue, info.record.declared_arguments, policy, facts.queue_type)
+    if settings.exchange is None:
+        return None
+    topology = get_recent_topology(broker, vhost, unattended=True)
+    if topology.dead_letter_settings_by_queue.get(queue) != settings:
+        return ROUTE_CHANGED
+    if not topology.dead_letter_routes.complete:
+        return UNKNOWN_ROUTE
+    return RETRY_QUEUE if _is_retry_queue(topology, queue) else None
 
 
-def is_retry_queue(topology: Topology, queue: str) -> bool:
+def _is_retry_queue(topology: Topology, queue: str) -> bool:
     """Return whether the messages of a queue with a dead-letter exchange may be waiting to move on.
 
     The exchange alone proves nothing, because a catch-all policy also gives one to dead-letter queues.
     """
     routes = topology.dead_letter_routes
-    settings = topology.dead_letter_settings_by_queue.get(queue)
-    if settings is None or settings.exchange is None or not routes.complete:
-        # The route is unknown, or newer than the topology.
-        return True
     targets = set(routes.targets.get(queue, ())) - {queue}
-    if settings.expires:
+    if topology.dead_letter_settings_by_queue[queue].expires:
         return bool(targets) or queue in routes.waiting
     # Each message can have its own TTL.
     others = {target for target in targets if not is_named_like_dead_letter_queue(target)}

@@ -105,17 +105,18 @@ class _Turn:
 
     def run(self) -> safety.Obstacle | None:
         row = self._row
-        ready = 0
+        is_short = False
         # Even counting keeps a queue from expiring or idling, so a stopped queue is checked first.
         if not row.reason and row.backlog_collected_ms and not row.interruptions:
             ready, consumers = self._fetch_counts()
             if not ready and not consumers:
                 return None
+            is_short = ready <= _FEW
         obstacle = checks.find_obstacle_in_archive(self._broker)
         if obstacle := obstacle or checks.find_obstacle_in_records(self._broker, row.vhost, row.queue):
             return obstacle
         info = self.memo.info
-        if info is None or ready > _FEW or clock.monotonic() - self.memo.checked_at > _SETTINGS_S:
+        if info is None or not is_short or clock.monotonic() - self.memo.checked_at > _SETTINGS_S:
             info = self._session.fetch_queue_info(row.vhost, row.queue, row.confirmed_ms)
             if obstacle := self._find_obstacle(info):
                 return obstacle

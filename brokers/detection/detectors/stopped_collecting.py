@@ -20,6 +20,7 @@ _PASSING = {
     checks.FAILED.reason,
     checks.NOT_RUNNING.reason,
     checks.LEFTOVER_POLICY.reason,
+    checks.ROUTE_CHANGED.reason,
 }
 _PASSING_MS = 120_000
 

@@ -17,6 +17,7 @@ from brokers.jobs.services import cancel_job, pause_job
 from brokers.jobs.worker import Worker
 from brokers.messages import archive_storage, facts, peeking
 from brokers.messages.archive.contents import load_contents, read_content
+from brokers.messages.limit_policy import build_limit_policy_name
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
 from brokers.messages.reader import Reader
 from brokers.messages.replay.spec import Target
@@ -160,6 +161,31 @@ def test_a_queue_that_becomes_a_retry_queue_is_left_alone(site, ttl):
     collect_now(site.broker)
     assert get_reason() == checks.RETRY_QUEUE.reason
     site.assert_intact(QUEUE)
+
+
+def test_a_new_ttl_is_not_judged_by_a_cached_topology(site, monkeypatch):
+    monkeypatch.setattr("brokers.topology.reading.FRESH_S", 600)
+    site.declare("orders.parking-lot")
+    site.declare(QUEUE, 3, **route_to("orders.parking-lot"))
+    confirm_collecting(site.broker, site.vhost, QUEUE)
+    site.server.api("PUT", f"policies/{site.vhost}/ttl", {"pattern": "dlq", "definition": {"message-ttl": 600_000}})
+    collect_now(site.broker)
+    assert site.count(QUEUE) == (3, 0)
+    assert get_reason() == checks.ROUTE_CHANGED.reason
+
+
+def test_the_first_backlog_stops_if_the_policy_disappears(broker, site, slow_storage):
+    if broker.release < (4, 3):
+        pytest.skip("Earlier versions are collected without the policy.")
+    declare_default_queues(site)
+    site.publish(QUEUE, 500)
+    wait_for_depth(site, 500)
+    confirm_collecting(site.broker, site.vhost, QUEUE)
+    with run_worker():
+        wait_until(read_archive, 30, "collecting has begun")
+        site.server.api("DELETE", f"policies/{site.vhost}/{build_limit_policy_name(QUEUE)}")
+        wait_until(lambda: "delivery limit" in get_reason(), 25, "collecting has stopped")
+    assert 0 < site.count(QUEUE)[0] == 500 - len(read_archive())
 
 
 def test_ttl_becomes_the_retention_under_a_catch_all_policy(broker, site):
