@@ -10,7 +10,9 @@ from typing import Final
 
 import msgspec
 
+from brokers import clock
 from brokers.auto_scans import safety
+from brokers.auto_scans.collected import get_collected_queues
 from brokers.auto_scans.collecting import checks
 from brokers.auto_scans.collecting.session import Session
 from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
@@ -18,6 +20,8 @@ from brokers.auto_scans.models import AutoScanRule, FollowMode
 from brokers.auto_scans.read import predict_memory_obstacle
 from brokers.auto_scans.safety import Obstacle
 from brokers.auto_scans.status import PAUSED
+from brokers.health.broker_facts import BrokerFacts, load_broker_facts
+from brokers.health.duplicate_clusters import is_same_cluster
 from brokers.messages import facts
 from brokers.messages.limit_policy import plan_limit_policy
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
@@ -86,6 +90,20 @@ def preview_queues(
         return [checker.check(*key) for key in sorted(keys)]
 
 
+def _find_other_collector(broker: Broker, vhost: str, name: str) -> Obstacle | None:
+    """Return an obstacle if the cluster was added twice, because each archive would get only some of the messages."""
+    rows = get_collected_queues().filter(vhost=vhost, queue=name).exclude(broker=broker)
+    for row in rows.select_related("broker__poll_state"):
+        ours = load_broker_facts(BrokerFacts, broker, clock.now_ms()).cluster
+        theirs = load_broker_facts(BrokerFacts, row.broker, clock.now_ms()).cluster
+        if ours and theirs and is_same_cluster(ours, theirs):
+            return Obstacle(
+                f"Warren already collects this queue on {row.broker.name}, which is the same cluster.",
+                "Stop collecting it there first.",
+            )
+    return None
+
+
 class _Checker:
     def __init__(self, session: Session, *, allow_policy: bool, may_raise_counts: bool) -> None:
         self._session = session
@@ -121,6 +139,7 @@ class _Checker:
             info = replace(info, facts=replace(info.facts, ready=ready, consumers=consumers))
         collect_obstacle = (
             checks.find_obstacle_in_settings(self._broker, vhost, name, info)
+            or _find_other_collector(self._broker, vhost, name)
             or (checks.CONSUMERS if info.facts.consumers else None)
             or self._archive_obstacle
         )

@@ -26,7 +26,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.messages.actions.messages import archive_messages
 from tests.messages.auto_scans.site import build_body
 from tests.support.collecting import collect_now, confirm_collecting
-from tests.support.messages import enqueue_replay, replay
+from tests.support.messages import enqueue_replay, register_test_broker, replay
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -289,3 +289,14 @@ def test_metrics_start_a_job_only_for_new_messages(site, monkeypatch):
     site.poll()
     assert site.schedule() == []
     assert start_collecting(site.broker.pk).kind == "collect"
+
+
+def test_a_cluster_that_was_added_twice_is_collected_once(site):
+    site.declare(QUEUE, 1)
+    site.poll()
+    confirm_collecting(site.broker, site.vhost, QUEUE)
+    site.broker = register_test_broker(site.server, "again")
+    site.poll()
+    site.broker.refresh_from_db()
+    with pytest.raises(ActionRefusedError, match="already collects this queue on shop"):
+        confirm_collecting(site.broker, site.vhost, QUEUE)
