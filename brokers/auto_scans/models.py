@@ -66,6 +66,8 @@ class AutoScanQueue(models.Model):
     fingerprint = models.CharField(max_length=32, blank=True, default="")
     # Whether that attempt raised the messages' delivery counts, as the next one would.
     raised_counts = models.BooleanField(default=False, db_default=False)
+    # Whether a check on the broker found that the queue can be scanned. A `reason` overrides this.
+    has_qualified = models.BooleanField(default=False, db_default=False)
     # Why the queue is not scanned, and what would change that.
     reason = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")

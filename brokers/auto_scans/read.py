@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from brokers import clock, leases
 from brokers.auto_scans import budget, give_way, safety
@@ -54,10 +54,10 @@ def read_whole_queue(
         row.update(fingerprint="")
         raise StopJob(Reason.CANCELLED)
     read = _Read(running, broker, lease)
-    outcome = {"fingerprint": ""}
+    outcome: dict[str, Any] = {"fingerprint": ""}
     try:
         report = read.run()
-        outcome = {"reason": "", "remedy": ""}
+        outcome = {"reason": "", "remedy": "", "has_qualified": True}
     except _UnsafeError as error:
         outcome = error.obstacle._asdict()
         raise StopJob(Reason.CANCELLED) from error

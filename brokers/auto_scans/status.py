@@ -16,9 +16,12 @@ PAUSED: Final = Obstacle("Polling is paused for this broker.", "Resume polling."
 
 @dataclass(frozen=True, slots=True)
 class AutoScanStatus:
-    """A queue is `disabled` if no rule covers it, and `blocked` if there is a `reason` not to scan or collect it."""
+    """A queue is `disabled` if no rule covers it, and `blocked` if there is a `reason` not to scan or collect it.
 
-    state: Literal["enabled", "disabled", "blocked"]
+    It is `pending` until Warren has checked it on the broker.
+    """
+
+    state: Literal["enabled", "disabled", "blocked", "pending"]
     reason: str = ""
     remedy: str = ""
     is_collected: bool = False
@@ -47,6 +50,8 @@ def describe_covered_queue(
     obstacle = PAUSED if broker.paused else Obstacle(row.reason, row.remedy)
     is_collected = isinstance(row, CollectedQueue)
     unconfirmed_rule = None if is_collected else find_collecting_rule(rules, row.vhost, row.queue)
+    if isinstance(row, AutoScanQueue) and not row.has_qualified and not obstacle.reason:
+        return AutoScanStatus("pending", unconfirmed_rule=unconfirmed_rule)
     return AutoScanStatus("blocked" if obstacle.reason else "enabled", *obstacle, is_collected, unconfirmed_rule)
 
 

@@ -170,11 +170,11 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -
 
 
 def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:
-    """Save the verdict, so that no page says "enabled" until the first attempt fails."""
+    """Save the verdict, so that pages show it before the first attempt."""
     if queue.scan.sets_policy:
         apply_limit_policy(actor, rule.broker, *queue.key)
     obstacle = queue.scan.obstacle or Obstacle("", "")
-    values = {"attempted_ms": 0, "fingerprint": "", **obstacle._asdict()}
+    values = {"attempted_ms": 0, "fingerprint": "", "has_qualified": not obstacle.reason, **obstacle._asdict()}
     rule.broker.auto_scan_queues.update_or_create(defaults=values, vhost=queue.vhost, queue=queue.name)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.auto_scans.models import AutoScanQueue
+from brokers.auto_scans.models import AutoScanQueue, CollectedQueue
 from brokers.messages.limit_policy import LimitPolicyPlan, build_limit_policy_name, fetch_limit_policy_plan
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
@@ -45,6 +45,8 @@ def apply_limit_policy(
             f"Warren’s management user lacks the policymaker tag. Run this instead: {plan.command}"
         )
     result = operations.run(actor, broker, SET_POLICY, plan.values, consent)
-    # An automatic scan that the limit blocked is due again.
-    AutoScanQueue.objects.filter(broker=broker, vhost=vhost, queue=queue).update(fingerprint="", reason="", remedy="")
+    # A queue that the limit blocked is due again.
+    place = {"broker": broker, "vhost": vhost, "queue": queue}
+    AutoScanQueue.objects.filter(**place).update(fingerprint="", has_qualified=False, reason="", remedy="")
+    CollectedQueue.objects.filter(**place).update(attempted_ms=0)
     return result

@@ -122,6 +122,7 @@ class AutoScannedQueue(Schema):
     )
     remedy: str | None = Field(description="What would allow automatic scans or collecting.")
     mode: _Mode
+    pending: bool = Field(description="Whether `reason` is null only because the queue hasn't been checked yet.")
     needs_confirmation: bool = Field(description="Whether a rule would collect the queue once it is confirmed.")
     collected: int | None = Field(description="How many of a collected queue's messages Warren holds.")
     retention_ms: int | None = Field(description="A collected queue's message TTL.")
@@ -196,6 +197,7 @@ def list_queues(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
             reason=queue.status.reason or None,
             remedy=queue.status.remedy or None,
             mode="collect" if queue.status.is_collected else "scan",
+            pending=queue.status.state == "pending",
             needs_confirmation=queue.status.unconfirmed_rule is not None,
             collected=queue.collected,
             retention_ms=queue.ttl_ms,

@@ -104,3 +104,12 @@ def test_delivery_counts_rise_only_after_an_opt_in_and_rarely_while_unchanged(br
     site.run_due_scans()
     assert site.count_scanned("a.dlq") == 4
     assert site.channel.basic_get("a.dlq")[1].headers.get("x-delivery-count", 0) == (3 if counts else 0)
+
+
+def test_a_queue_is_pending_until_it_has_been_checked(site: Site):
+    site.declare("orders.dlq", 1)
+    site.poll()
+    [job] = site.schedule()
+    assert get_auto_scan_status(site.broker, site.vhost, "orders.dlq").state == "pending"
+    run_job_inline(job)
+    assert get_auto_scan_status(site.broker, site.vhost, "orders.dlq").state == "enabled"

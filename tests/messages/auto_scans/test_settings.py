@@ -76,7 +76,10 @@ def test_the_status_line_shows_each_state(shop, rf):
     assert "An administrator can enable" in render()
     assert f"{PAGE}/add?broker={shop.pk}&amp;vhost=eu" in render(Role.ADMINISTRATOR)
     shop.auto_scan_rules.create()
+    assert "hasn’t checked yet" in render()
+    row = shop.auto_scan_queues.create(vhost="eu", queue="<b>.dlq", attempted_ms=0, has_qualified=True)
     assert "are enabled" in render()
+    row.delete()
     block_queue(shop)
     assert " ".join(safety.TOO_LARGE) in render()
     shop.paused = True
