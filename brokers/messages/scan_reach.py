@@ -25,6 +25,8 @@ from brokers.registry.models import Broker
 
 # The properties of a message that was dead-lettered once.
 _PROPERTIES_SIZE: Final = 400
+# The size to assume for a stack trace in a header.
+_TRACE_SIZE: Final = 8 << 10
 _SAMPLES: Final = 8
 
 
@@ -35,7 +37,8 @@ class ScanReach:
     ready: int
     count: int
     reason: str = ""
-    is_header_size_known: bool = True
+    # Set if the size of the headers is unknown, and could lower the count.
+    caveat: str = ""
 
     @property
     def is_complete(self) -> bool:
@@ -45,8 +48,8 @@ class ScanReach:
         """Return why a scan will stop early, or an empty string."""
         if not self.reason:
             return ""
-        caveat = "" if self.is_header_size_known else " Large headers, such as stack traces, lower this number."
-        return f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}.{caveat}"
+        text = f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}."
+        return f"{text} {self.caveat}".strip()
 
 
 def plan_scan(broker: Broker, vhost: str, queue: str, max_count: int) -> tuple[ReadDecision, ScanReach]:
@@ -71,21 +74,27 @@ def predict_scan_reach(broker: Broker, decision: ReadDecision) -> ScanReach:
     if plan.method is not PeekMethod.RETURN:
         return ScanReach(ready, 0, "the messages can’t be read and requeued")
     unreported = _measure_unreported_size(broker, info)
+    is_quorum = info.facts.queue_type == "quorum"
     size = (info.mean_size or 0) + (_PROPERTIES_SIZE if unreported is None else unreported)
-    cost = estimate_memory_cost(1, size, is_quorum=info.facts.queue_type == "quorum")
-    if wanted * cost > MINIMUM:
-        budget = SharedMemoryBudget(broker, info, PEEK_SHARE)
-        allowance, limit = budget.fetch_allowance()
-        count = allowance // cost
-        requeued = load_queue_hold(broker, info.record.vhost, info.record.name).returned
-        if requeued > count:
-            budget.extend_to_keep_order()
-            count = min(requeued, budget.fetch_allowance()[0] // cost)
-        if count < wanted:
-            return ScanReach(ready, _round_down(count), limit.value, is_header_size_known=unreported is not None)
-    if Note.FEWER in plan.notes:
-        return ScanReach(ready, wanted, "the messages must be read one at a time")
-    return ScanReach(ready, wanted)
+    cost = estimate_memory_cost(1, size, is_quorum=is_quorum)
+    highest_cost = estimate_memory_cost(1, size + (_TRACE_SIZE if unreported is None else 0), is_quorum=is_quorum)
+    reach = ScanReach(ready, wanted, "the messages must be read one at a time" if Note.FEWER in plan.notes else "")
+    if wanted * highest_cost <= MINIMUM:
+        return reach
+    budget = SharedMemoryBudget(broker, info, PEEK_SHARE)
+    allowance, limit = budget.fetch_allowance()
+    count = allowance // cost
+    requeued = load_queue_hold(broker, info.record.vhost, info.record.name).returned
+    if requeued > count:
+        budget.extend_to_keep_order()
+        count = min(requeued, budget.fetch_allowance()[0] // cost)
+    if count < wanted:
+        reach = ScanReach(ready, _round_down(count), limit.value)
+    fewest = max(1, count * cost // highest_cost)
+    if fewest >= reach.count:
+        return reach
+    caveat = f"Large headers, such as stack traces, can limit the read to about {_round_down(fewest):,} messages."
+    return replace(reach, caveat=caveat)
 
 
 def estimate_scan_capacity(queue_type: str, mean_size: int | None, headroom: int | None) -> int:

@@ -39,6 +39,7 @@ class ScanPlan(Schema):
     predicted: int = Field(description="About how many messages a scan would read, given the broker's free memory.")
     complete: bool = Field(description="If false, collect or archive the messages to reach all of them.")
     limit_reason: str = Field(description="Why the scan would stop early. Otherwise empty.")
+    caveat: str = Field(description="Why the scan may read fewer messages than predicted. Otherwise empty.")
 
 
 class LimitPolicy(Schema):
@@ -70,6 +71,7 @@ def predict_scan(request: HttpRequest, broker_id: int, vhost: str, name: str) ->
         "predicted": reach.count,
         "complete": reach.is_complete,
         "limit_reason": reach.describe(),
+        "caveat": reach.caveat,
     }
 
 

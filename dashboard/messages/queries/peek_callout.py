@@ -98,6 +98,8 @@ def fetch_peek_notice(
     facts = info.facts
     held = count_messages_held_by_consumers(broker, vhost, queue, info.record, facts.ready, facts.consumers)
     notice = replace(build_peek_notice(facts, plan, queue, missing), held=held, consumers=facts.consumers)
+    if reach.caveat and not reach.reason:
+        return replace(notice, detail=f"{notice.detail} {reach.caveat}")
     return notice if notice.must_archive else replace(notice, shortfall=reach.describe())
 
 
