@@ -19,8 +19,6 @@ class Pool(NamedTuple):
 
     kind: str
     is_automatic: bool
-    # Indexing the archive must not wait for a broker.
-    is_indexing: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,11 +136,11 @@ def _list_waiting_jobs() -> list[tuple[int, Pool]]:
     """Return the ID and pool of each unclaimed job that this process can run now."""
     free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
     rows = Job.objects.filter(free, match_unindexed("kind", *kinds.list_kind_names()), state__in=ACTIVE)
-    waiting = list(rows.order_by("id").values_list("id", "source", "kind", "params__automatic", "params__archive"))
+    waiting = list(rows.order_by("id").values_list("id", "source", "kind", "params__automatic"))
     in_use = set(Job.objects.filter(state__in=ACTIVE).values_list("source", flat=True))
     return [
-        (pk, Pool(kind, bool(automatic), bool(archive)))
-        for pk, source, kind, automatic, archive in waiting
+        (pk, Pool(kind, bool(automatic)))
+        for pk, source, kind, automatic in waiting
         if SUPERSEDED + source not in in_use
     ]
 
