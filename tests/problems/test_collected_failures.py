@@ -9,10 +9,14 @@ from brokers.clock import now_ms
 from brokers.messages import archiving
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.models import ArchivedMessage, Place, Scan
+from brokers.messages.replay.spec import Target
 from brokers.messages.scans.job import discard_scans
 from brokers.messages.tasks import tidy_scans
 from brokers.teams.models import Team
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.messages.actions.put_back import start_undo_put_back
 from tests.problems.test_failure_groups import NAMES, NEW, OLD, scene
+from tests.support.messages import replay, run_job_inline
 from tests.support.outcomes import Application, wait_for_headline
 from tests.support.pages import Page
 from tests.support.scans import index_archives
@@ -88,3 +92,14 @@ def test_deleting_a_new_group_ends_its_problem(scene):
     erase_messages(ArchivedMessage.objects.all(), Place.DISCARDED, "maya")
     index_archives()
     assert scene.group.state == "open"
+
+
+def test_undoing_a_deletion_does_not_reopen_its_group(scene):
+    start_collecting(scene)
+    collect(scene, NEW)
+    scene.post("resolve", resolved="1")
+    deletion = replay(scene.broker, scene.vhost, from_archive=True, target=Target("nowhere"), keeps_undo=True)
+    index_archives()
+    run_job_inline(start_undo_put_back(get_command_line_actor(), deletion))
+    index_archives()
+    assert (Scan.objects.get().count, scene.group.state) == (1, "resolved")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import compress
+from typing import Final
 
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.space import require_archive_space
@@ -26,6 +27,8 @@ from brokers.messages.replay.stored_source import StoredSource
 from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.registry.models import Broker
+
+_DOUBTS_BY_WARNING: Final = {str(doubt.label): doubt for doubt in Doubt}
 
 
 def move_within_database(running: RunningJob, broker: Broker, source: StoredSource, total: int) -> None:
@@ -68,36 +71,36 @@ class _DatabaseMove:
             claimed = list(compress(batch, is_claimed))
             if not claimed:
                 return
+            entries = list(compress(entries, is_claimed))
             if self._spec.target.is_archive:
-                self._archive_messages(claimed)
+                self._archive_messages(claimed, [_DOUBTS_BY_WARNING[entry.note] for entry in entries])
             self.undo.write_copies([message.raw for message in claimed])
             self._source.erase(claimed, Place.DISCARDED)
             number = ledger.get_next_batch_number(job_id)
             outcomes = bytes([MessageOutcome.DELETED]) * len(claimed)
-            ledger.log_message_batch(job_id, number, list(compress(entries, is_claimed)), outcomes)
+            ledger.log_message_batch(job_id, number, entries, outcomes)
             ledger.save_batch_outcomes(job_id, number, outcomes)
         self.count += len(claimed)
 
-    def _archive_messages(self, batch: Sequence[SourceMessage]) -> None:
+    def _archive_messages(self, batch: Sequence[SourceMessage], doubts: Sequence[Doubt]) -> None:
         try:
             require_archive_space()
         except ArchiveFullError as error:
             raise ReplayError(f"The archive is full. The remaining undo copies are kept. {error.remedy}") from error
         job = self._running.job
         spec = self._spec
-        notes = [self._build_note(message) for message in batch]
+        notes = [ArchiveNote(f"Put back from job {spec.undo_of}.", doubt) for doubt in doubts]
         ids = insert_messages(
             self._broker, spec.vhost, spec.queue, [one.raw for one in batch], job.by_whom, notes, is_put_back=True
         )
         ArchivedMessage.objects.filter(pk__in=ids).update(acknowledged=True, job=job)
 
-    def _build_note(self, message: SourceMessage) -> ArchiveNote:
-        is_in_doubt = self._doubts.classify(message.raw, message.digest).outcome is not None
-        return ArchiveNote(f"Put back from job {self._spec.undo_of}.", Doubt.SENT if is_in_doubt else Doubt.NONE)
-
     def _build_entry(self, message: SourceMessage) -> Entry:
         raw = message.raw
         entry = Entry(message.digest, b"", b"", len(raw.body), raw.redelivered, None)
+        # An undo copy has no row, so the ledger keeps its duplicate warning.
+        is_in_doubt = self._doubts.classify(raw, message.digest).outcome is not None
+        entry.note = message.doubt or (str(Doubt.SENT.label) if is_in_doubt else "")
         entry.last_name_rule = self._masking.last_name_rule
         if has_message_id(raw):
             message_id = get_text_property(raw.properties, "message_id") or b""

@@ -7,8 +7,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from brokers.messages.archive import segments
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
+from brokers.messages.replay import ledger
 from brokers.messages.replay.batch import ReplayMessage, SourceMessage
 from brokers.messages.replay.stored_source import StoredSource, build_delivery
 from brokers.messages.undo.copies import iter_undo_copies
@@ -17,15 +19,28 @@ _BATCH: Final = 200
 _BATCH_BYTES: Final = 8 << 20
 
 
+def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterator[SourceMessage]:
+    """Yield a job's copies, with the duplicate warnings that they had when they were deleted from the archive."""
+    doubts: defaultdict[bytes, list[str]] = defaultdict(list)
+    warnings = set(Doubt.labels) - {""}
+    for line in () if ignores_doubts else ledger.iter_logged_messages(job_id, {ledger.MessageOutcome.DELETED}):
+        if line.entry.note in warnings:
+            doubts[line.entry.digest].append(line.entry.note)
+    for slot, message in iter_undo_copies(job_id):
+        digest = hash_message(message)
+        doubt = doubts[digest].pop() if doubts.get(digest) else ""
+        yield SourceMessage(build_delivery(message), digest, slot=slot, doubt=doubt)
+
+
 class UndoSource(StoredSource):
     """Copies need no reservation, because a queue has one job at a time and its ledger lists the copies that stayed."""
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
         batch: list[SourceMessage] = []
         size = 0
-        for slot, message in iter_undo_copies(self.spec.undo_of or 0):
-            batch.append(SourceMessage(build_delivery(message), hash_message(message), slot=slot))
-            size += len(message.body)
+        for message in iter_source_messages(self.spec.undo_of or 0, ignores_doubts=self.spec.settles is not None):
+            batch.append(message)
+            size += len(message.raw.body)
             if len(batch) == _BATCH or size >= _BATCH_BYTES:
                 yield batch
                 batch = []

@@ -87,12 +87,13 @@ def delete_archived_messages(
         undo = _check_deletion_undo(broker, selection)
         allowance = require_confirmation(actor, _build_preview(broker, selection, len(ids), undo), consent)
         done.add_details(**allowance.to_audit_log_details())
+        confirmed = replace(selection, ids=ids).find_messages(broker)
         if selection.is_copies:
-            deletion = Deletion(safety_copies.delete_safety_copies(rows[: len(ids)]))
+            deletion = Deletion(safety_copies.delete_safety_copies(confirmed))
         elif ids and keep_undo and undo.keeps_copies:
             deletion = _delete_with_undo(actor, broker, selection, ids)
         else:
-            deletion = Deletion(archiving.discard_messages(rows[: len(ids)], actor.who))
+            deletion = Deletion(archiving.discard_messages(confirmed, actor.who))
         done.detail = selection.describe_deletion(deletion.count)
     return deletion
 

@@ -35,8 +35,7 @@ from brokers.messages.replay.dry_run import (
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.replay_job import build_queue_lock_key, describe_target, start_replay
 from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.replay.stored_source import build_delivery
-from brokers.messages.undo.copies import iter_undo_copies
+from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
@@ -169,7 +168,7 @@ def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> Dry
 
 def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: int, total: int) -> DryRun:
     most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
-    messages = ((build_delivery(message), "", "") for _, message in islice(iter_undo_copies(job_id), most))
+    messages = ((message.raw, message.doubt, "") for message in islice(iter_source_messages(job_id), most))
     target = (request.to_broker or broker, request.target_vhost)
     return forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
 

@@ -8,7 +8,10 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.space import count_messages_by_queue, update_settings
+from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.models import ArchiveSegment
+from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.replay.spec import Target
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -168,3 +171,20 @@ def test_erase_requires_the_permission_and_the_count(offline, api):
     assert api.call("POST", f"{path}/erase", {"expected_messages": 3}).json() == {"deleted": 3}
     assert not ArchiveSegment.objects.exists()
     assert AuditEntry.objects.filter(action="letters.erase", outcome="done").count() == 1
+
+
+def test_undoing_a_deletion_keeps_the_duplicate_warning(watched_broker, vhost, shop, api):
+    notes = [ArchiveNote(), ArchiveNote(doubt=Doubt.RESTORED), ArchiveNote()]
+    archive_storage.insert_messages(watched_broker, vhost, "dead", DELIVERIES, "", notes)
+    deletion_id = discard(api, watched_broker, vhost=vhost)["replay_id"]
+    api.call("POST", f"/replays/{deletion_id}/put-back")
+    run_job()
+    rows = archiving.get_archived_messages(watched_broker, vhost, "dead")
+    assert [row.doubt for row in rows] == [note.doubt for note in notes]
+
+    deletion_id = discard(api, watched_broker, vhost=vhost)["replay_id"]
+    target = Target("queue", queue="work")
+    job = replay(watched_broker, vhost, from_archive=True, undo_of=deletion_id, target=target)
+    assert (job.counts["in_doubt"], shop.bodies("work")) == (1, [b"a", b"b"])
+    run_job_inline(start_job_for_unconfirmed_messages(job, None, "", again=True))
+    assert shop.bodies("work") == [b"b"]
