@@ -31,6 +31,16 @@ def durable_commits() -> Iterator[None]:
         _set_sqlite_synchronous_pragma(before)
 
 
+def require_postgresql_flush() -> None:
+    """Make the current transaction wait for the disk, even on a server that is tuned not to."""
+    if connection.vendor == "postgresql":
+        with connection.cursor() as cursor:
+            cursor.execute(
+                "SELECT set_config('synchronous_commit', 'on', TRUE) "
+                "WHERE current_setting('synchronous_commit') = 'off'"
+            )
+
+
 def _get_sqlite_synchronous_pragma() -> int | None:
     """Return SQLite's `synchronous` setting, or None for other databases."""
     if connection.vendor != "sqlite":

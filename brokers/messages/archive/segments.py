@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
+from zlib import crc32
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from django.db import transaction
+from django.db import connection, transaction
 from django.db.models import QuerySet
 
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
+from brokers.messages.durable_commits import require_postgresql_flush
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import ArchiveKey, ArchiveSegment
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -24,6 +26,8 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 SEGMENT_MESSAGES: Final = 250
 SEGMENT_BYTES: Final = 1 << 20
 _DELETED_AT_ONCE: Final = 50
+# An arbitrary first key for advisory locks.
+_LOCK_CLASS: Final = 0x57415243
 
 # The exchange, routing key, properties and body, or None after erasure.
 _Slot = tuple[bytes, bytes, bytes, bytes] | None
@@ -31,6 +35,11 @@ _Slot = tuple[bytes, bytes, bytes, bytes] | None
 
 def lock_keys(broker_id: int, vhost: str, queue: str) -> list[ArchiveKey]:
     """Lock a queue's segments until the transaction ends. Call this before changing rows, to avoid a deadlock."""
+    if connection.vendor == "postgresql":
+        # Row locks would miss a key that is created during the wait.
+        number = crc32(repr((broker_id, vhost, queue)).encode()) >> 1
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_advisory_xact_lock(%s, %s)", [_LOCK_CLASS, number])
     keys = ArchiveKey.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue)
     return list(keys.select_for_update().order_by("pk"))
 
@@ -52,6 +61,7 @@ def write_segments(
     """Store messages in order, regardless of any size limit. Undo copies have a `job_id` and `expires_ms`."""
     if not messages:
         return []
+    require_postgresql_flush()
     key = next((key for key in lock_keys(broker_id, vhost, queue) if not key.retired and can_decrypt(key)), None)
     if key is None:
         key = ArchiveKey.objects.create(broker_id=broker_id, vhost=vhost, queue=queue, sealed_key=create_sealed_key())
