@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from django.db.models import Q, QuerySet
 
 from brokers import clock
 from brokers.messages.archive.place_field import match_place_unindexed
 from brokers.messages.archive.segments import can_decrypt
+from brokers.messages.archive.space import load_settings
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Place
+
+# Restored messages don't expire for this long. They may be what the restore was for.
+RESTORE_GRACE_DAYS: Final = 7
 
 
 def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
@@ -20,6 +26,13 @@ def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
 
 def get_messages_past_ttl() -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(match_place_unindexed(Place.HERE), expires_ms__lte=clock.now_ms())
+
+
+def count_overdue_messages() -> int:
+    overdue = get_messages_past_ttl()
+    if days := load_settings().retention_days:
+        overdue |= get_messages_older_than(days)
+    return overdue.count()
 
 
 def list_unreadable_keys() -> list[int]:

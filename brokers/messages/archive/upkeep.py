@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from typing import Final
 
@@ -10,14 +11,19 @@ from django.db.models import Count
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
-from brokers.jobs.models import ACTIVE, Job
+from brokers.jobs.models import ACTIVE, LIVE, Job
 from brokers.messages.archive import segments
 from brokers.messages.archive.compaction import compact_if_due
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.conversion import convert_next_batch, write_rows_to_segments
 from brokers.messages.archive.space import is_disk_low
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment
+from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
 from brokers.older_releases import describe_older_process
+from brokers.periodic.parts import record_failure
+
+logger = logging.getLogger(__name__)
 
 # The next run continues the conversion.
 _CONVERSION_S: Final = 45.0
@@ -32,8 +38,16 @@ def maintain_archive() -> None:
     # Without the broker's ack, the row is still needed to recognize a redelivery.
     departed = ArchivedMessage.objects.exclude(place__in=WITH_CONTENT).filter(acknowledged=True)
     delete_in_batches(departed.filter(expires_ms__lte=now_ms))
+    _release_messages_of_ended_jobs()
     convert_old_rows()
     merge_small_segments()
+
+
+def _release_messages_of_ended_jobs() -> None:
+    """If 1.0 or 1.1 cancels an interrupted job, it doesn't see the encrypted messages that the job was sending."""
+    senders = set(ArchivedMessage.objects.filter(place=Place.LEAVING).values_list("job", flat=True))
+    for job_id in Job.objects.filter(pk__in=senders).exclude(state__in=LIVE).values_list("pk", flat=True):
+        return_unconfirmed_messages_to_archive(job_id)
 
 
 def describe_conversion_delay() -> str:
@@ -59,7 +73,11 @@ def merge_small_segments() -> None:
     for key in filter(segments.can_decrypt, ArchiveKey.objects.filter(pk__in=fragmented)):
         sizes = list(small.filter(key=key).order_by("pk").values_list("pk", "count", "content_bytes"))
         for ids in _group_segments(sizes):
-            _merge_segments((key.broker_id, key.vhost, key.queue), ids)
+            try:
+                _merge_segments((key.broker_id, key.vhost, key.queue), ids)
+            except ArchiveUnreadableError as error:
+                logger.warning("Could not merge archived messages: %s", error.detail)
+                record_failure(error.detail)
             clock.sleep(_PAUSE_S)
 
 

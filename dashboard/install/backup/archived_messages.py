@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import sys
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -90,7 +90,7 @@ class ArchiveMerge:
     methods in the order in which they are defined.
     """
 
-    def __init__(self, source: str) -> None:
+    def __init__(self, source: str, lost: Collection[object]) -> None:
         self._brokers = Broker.objects.in_bulk()
         self._incoming_ids = _map_current_to_restored_broker_ids(
             list(self._brokers.values()), list(Broker.objects.using(source))
@@ -98,7 +98,8 @@ class ArchiveMerge:
         self._settings = load_settings()
         self._had_messages = ArchiveSegment.objects.exists() or get_messages_with_content().exists()
         self._had_plain_text = self._settings.compaction != Compaction.DONE or get_unconverted_rows().exists()
-        self._undo = UndoMerge(source)
+        is_damaged = not {ArchivedMessage, ArchiveKey, ArchiveSegment}.isdisjoint(lost)
+        self._undo = UndoMerge(source, is_damaged=is_damaged)
         # IDs in the current database.
         self._kept: list[int] = []
         self._kept_brokers: set[int] = set()
@@ -158,10 +159,16 @@ class ArchiveMerge:
         }
         broker_ids = {**self._incoming_ids, **{pk: broker.pk for pk, broker in added.items()}}
         broker_sql = build_mapping_sql("broker_id", broker_ids)
-        job_sql = build_mapping_sql("job_id", self._undo.insert_missing_jobs(broker_ids))
+        job_ids = self._undo.insert_missing_jobs(broker_ids)
+        job_sql = build_mapping_sql("job_id", job_ids)
+        # Erase now finds a safety copy by its job.
+        known_ids = ", ".join(f"{pk:d}" for pk in job_ids) or "NULL"
+        copy_job_sql = f"CASE WHEN place = '{Place.COPY}' AND job_id IN ({known_ids}) THEN {job_sql} END"
         key_offset = self._keys.insert(broker_id=broker_sql)
         segment_offset = self._segments.insert(key_id=f"key_id + {key_offset}", job_id=job_sql)
-        offset = self._messages.insert(broker_id=broker_sql, segment_id=f"segment_id + {segment_offset}", job_id="NULL")
+        offset = self._messages.insert(
+            broker_id=broker_sql, segment_id=f"segment_id + {segment_offset}", job_id=copy_job_sql
+        )
         # The outcome of a message that was being sent will never be known.
         for rows in _iter_batches([pk + offset for pk in self._being_sent]):
             rows.update(place=Place.HERE, note=Doubt.RESTORED.label, doubt=Doubt.RESTORED)

@@ -60,7 +60,7 @@ def replace_all_rows(
     history = History(source)
     access = AccessMerge(history, lost)
     audit = AuditMerge(history)
-    archive = ArchiveMerge(source)
+    archive = ArchiveMerge(source, lost)
     collecting = CollectingMerge()
     # A session refers to its user by ID, which may belong to someone else afterward.
     rows.clear_tables([*models, Session], connection)

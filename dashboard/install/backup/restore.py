@@ -23,6 +23,7 @@ from brokers.alerts.channels.services import requeue_undelivered_alerts
 from brokers.alerts.models import Notification
 from brokers.clock import HOUR_MS
 from brokers.jobs.models import LIVE, Job, JobRequest, JobState
+from brokers.messages.archive.expiry import count_overdue_messages
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
 from dashboard.core.config.keys.fingerprints import describe_keys
@@ -63,6 +64,8 @@ class RestoreOutcome:
     replacement: Replacement
     paused: int
     rebuild: Rebuild
+    # The number of archived messages that are past their TTL or the retention.
+    overdue: int
 
 
 def restore_backup_from_stream(stream: BinaryIO, **options: Any) -> RestoreOutcome:
@@ -107,6 +110,7 @@ def restore_backup_from_file(
                 state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, detail=_PAUSED
             )
             _discard_overdue_notifications()
+            overdue = count_overdue_messages()
             _audit_restore(
                 replacement,
                 taken_ms=manifest.taken_ms,
@@ -116,7 +120,7 @@ def restore_backup_from_file(
                 expected_messages=expected_messages,
                 stopped_collecting=replacement.stopped_queues,
             )
-    return RestoreOutcome(replacement, paused, rebuild)
+    return RestoreOutcome(replacement, paused, rebuild, overdue)
 
 
 def _require_keys_of_backup(manifest: contents.BackupManifest) -> None:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from django.db import DEFAULT_DB_ALIAS, connection
-from django.db.models import Max, Sum
+from django.db.models import Max, QuerySet, Sum
 
 from brokers import clock
 from brokers.jobs.models import Job, JobRequest, JobState
@@ -29,14 +29,14 @@ class UndoMerge:
     - `erased_jobs` and `erased_incoming_jobs`: the jobs in each database whose copies a user erased.
     """
 
-    def __init__(self, source: str) -> None:
+    def __init__(self, source: str, *, is_damaged: bool) -> None:
         current = _load_job_ids(DEFAULT_DB_ALIAS)
         incoming = _load_job_ids(source)
         self._incoming_ids = {pk: incoming[identity] for identity, pk in current.items() if identity in incoming}
         erasures = _load_erasures(DEFAULT_DB_ALIAS) | _load_erasures(source)
         self.erased_jobs = _find_erased_jobs(DEFAULT_DB_ALIAS, erasures)
         self.erased_incoming_jobs = _find_erased_jobs(source, erasures)
-        newer = self._find_jobs_with_newer_copies(source)
+        newer = self._find_jobs_with_newer_copies(source, is_damaged=is_damaged)
         self.outdated_jobs = {self._incoming_ids[pk] for pk in newer & self._incoming_ids.keys()}
         self.outdated_jobs |= self.erased_incoming_jobs
 
@@ -45,6 +45,8 @@ class UndoMerge:
         self.kept_count: int = kept.aggregate(total=Sum("count", default=0))["total"]
         owners = kept.values_list("job_id", "key__broker_id", "key__vhost", "key__queue").distinct()
         self._missing_jobs = [_load_job(*owner) for owner in owners if owner[0] not in self._incoming_ids]
+        if not is_damaged:
+            self._missing_jobs += self._list_missing_follow_ups(source, {owner[0] for owner in owners})
         self._ledgers = SetAsideRows(LedgerBatch, "job_id", [job.pk for job in self._missing_jobs])
 
     def insert_missing_jobs(self, broker_ids: Mapping[int, int]) -> Mapping[int, int]:
@@ -62,15 +64,42 @@ class UndoMerge:
         self._ledgers.insert(job_id=build_mapping_sql("job_id", job_ids))
         return job_ids
 
-    def _find_jobs_with_newer_copies(self, source: str) -> set[int]:
+    def _find_jobs_with_newer_copies(self, source: str, *, is_damaged: bool) -> set[int]:
+        """Copies that either database has put back or replayed must not be offered a second time."""
         current = _count_copies(DEFAULT_DB_ALIAS)
         incoming = _count_copies(source)
-        newer = {pk for pk, counts in current.items() if counts > incoming.get(self._incoming_ids.get(pk, 0), (0, 0))}
-        # Copies that were put back or replayed since the backup must not be offered a second time.
-        uses = Job.objects.filter(kind=REPLAY, params__has_key="undo_of").values_list("pk", "params__undo_of")
-        used = {owner for pk, owner in uses if pk not in self._incoming_ids}
-        unreadable = {pk for pk, (readable, total) in current.items() if readable < total}
-        return newer | (used - unreadable)
+        current_uses = _measure_uses(DEFAULT_DB_ALIAS)
+        incoming_uses = _measure_uses(source)
+        newer = set()
+        for pk in current.keys() | current_uses.keys():
+            other = self._incoming_ids.get(pk, 0)
+            ours = current.get(pk, (0, 0))
+            theirs = incoming.get(other, (0, 0))
+            is_intact = not is_damaged and all(readable == total for readable, total in (ours, theirs))
+            lead = current_uses[pk] - incoming_uses[other] if is_intact else 0
+            if lead > 0 or (lead == 0 and ours > theirs):
+                newer.add(pk)
+        return newer
+
+    def _list_missing_follow_ups(self, source: str, kept_owners: set[int | None]) -> list[Job]:
+        """These jobs show which copies are in doubt, and tell the next restore which ones were used."""
+        incoming = _count_copies(source)
+        owners = kept_owners | {pk for pk, other in self._incoming_ids.items() if other in incoming}
+        known = kept_owners | self._incoming_ids.keys()
+        follow_ups = _get_follow_ups(DEFAULT_DB_ALIAS)
+        return [job for job in follow_ups if job.params["undo_of"] in owners and job.pk not in known]
+
+
+def _get_follow_ups(using: str) -> QuerySet[Job]:
+    return Job.objects.using(using).filter(kind=REPLAY, params__has_key="undo_of").exclude(broker=None)
+
+
+def _measure_uses(using: str) -> Counter[int]:
+    """Return a number for each job that grows as other jobs use its copies."""
+    uses: Counter[int] = Counter()
+    for job in _get_follow_ups(using):
+        uses[job.params["undo_of"]] += 1 + job.ledger.count()
+    return uses
 
 
 def _load_job_ids(using: str) -> dict[tuple[int, str], int]:

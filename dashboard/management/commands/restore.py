@@ -8,6 +8,7 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
+from brokers.messages.archive.expiry import RESTORE_GRACE_DAYS
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.install.backup.restore import restore_backup_from_file, restore_backup_from_stream
 from dashboard.install.message_loss import add_confirmation_option
@@ -45,6 +46,11 @@ class Command(WarrenCommand):
             self.stdout.write(
                 f"Marked {marked:,} archived message{'s' * (marked != 1)} as possibly already "
                 "sent since the backup. A replay lists these messages as in doubt and sends them only if you confirm."
+            )
+        if done.overdue:
+            self.stdout.write(
+                f"Archived messages that are past their TTL or the retention: {done.overdue:,}. "
+                f"Warren deletes them in {RESTORE_GRACE_DAYS} days."
             )
         if done.paused:
             jobs = "1 job was" if done.paused == 1 else f"{done.paused} jobs were"

@@ -2,23 +2,38 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any, Final
 
-from django.db.models import Count, F, QuerySet
+from django.db.models import Count, F, Max, QuerySet
 
+from brokers import clock
+from brokers.jobs.models import ACTIVE, Job
 from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.expiry import get_messages_older_than, get_messages_past_ttl, list_unreadable_keys
+from brokers.messages.archive.expiry import (
+    RESTORE_GRACE_DAYS,
+    get_messages_older_than,
+    get_messages_past_ttl,
+    list_unreadable_keys,
+)
 from brokers.messages.archive.space import load_settings, update_settings
+from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import EXPIRY, ArchivedMessage, Place
+from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.periodic.parts import record_failure
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import Actor, act, get_startup_actor
 from dashboard.accounts.guards import require_role
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+
+logger = logging.getLogger(__name__)
 
 MIN_LIMIT_BYTES: Final = 1 << 20
 MAX_LIMIT_BYTES: Final = 1 << 50
@@ -35,6 +50,7 @@ def preview_storage_change(actor: Actor, changes: Mapping[str, Any]) -> Preview:
         return preview
     counts = get_messages_older_than(days).values_list("broker__name", "vhost", "queue").annotate(Count("pk"))
     period = format_count_with_noun(days, "day")
+    when = f"at most {RESTORE_GRACE_DAYS} days after the restore" if _find_recent_restore_ms() else "within an hour"
     return replace(
         preview,
         losses=tuple(
@@ -42,7 +58,7 @@ def preview_storage_change(actor: Actor, changes: Mapping[str, Any]) -> Preview:
             for broker, vhost, queue, count in counts
         ),
         typed="delete",
-        notes=(f"Warren deletes these messages within an hour, and others {period} after they were archived.",),
+        notes=(f"Warren deletes these messages {when}, and others {period} after they were archived.",),
         undo="You cannot undo this.",
     )
 
@@ -63,14 +79,33 @@ def delete_expired_messages() -> None:
         _expire_messages(get_messages_older_than(days), f"the retention of {format_count_with_noun(days, 'day')}")
 
 
+def _find_recent_restore_ms() -> int | None:
+    since = clock.now() - timedelta(days=RESTORE_GRACE_DAYS)
+    last = AuditEntry.objects.filter(action="backup.restore", at__gt=since).aggregate(last=Max("at"))["last"]
+    return None if last is None else int(last.timestamp() * 1000)
+
+
 def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
-    actor = replace(get_startup_actor(), who=EXPIRY)
     messages = messages.exclude(segment__key__in=list_unreadable_keys())
-    for broker_id, vhost, queue, count in list(messages.values_list("broker", "vhost", "queue").annotate(Count("pk"))):
-        broker = Broker.objects.get(pk=broker_id)
-        intent = {"messages": count}
-        with act(actor, "letters.expire", needs=None, broker=broker, vhost=vhost, subject=queue, intent=intent) as done:
-            rows = messages.filter(broker=broker, vhost=vhost, queue=queue)
-            deleted = erase_messages(rows, Place.DISCARDED, EXPIRY)
-            update_settings(expired_count=F("expired_count") + deleted)
-            done.detail = f"Deleted {format_message_count(deleted)} from the archive after {period}."
+    if restored_ms := _find_recent_restore_ms():
+        messages = messages.filter(archived_ms__gt=restored_ms)
+    for broker_id, vhost, queue in messages.values_list("broker", "vhost", "queue").distinct():
+        # A replay or Put back may be about to send these messages.
+        source = build_queue_lock_key(broker_id, vhost, queue)
+        if Job.objects.filter(state__in=ACTIVE, source=source, params__inbox=True).exists():
+            continue
+        try:
+            _expire_in_queue(messages, Broker.objects.get(pk=broker_id), vhost, queue, period)
+        except ArchiveUnreadableError as error:
+            logger.warning("Could not delete expired messages: %s", error.detail)
+            record_failure(error.detail)
+
+
+def _expire_in_queue(messages: QuerySet[ArchivedMessage], broker: Broker, vhost: str, queue: str, period: str) -> None:
+    actor = replace(get_startup_actor(), who=EXPIRY)
+    rows = messages.filter(broker=broker, vhost=vhost, queue=queue)
+    intent = {"messages": rows.count()}
+    with act(actor, "letters.expire", needs=None, broker=broker, vhost=vhost, subject=queue, intent=intent) as done:
+        deleted = erase_messages(rows, Place.DISCARDED, EXPIRY)
+        update_settings(expired_count=F("expired_count") + deleted)
+        done.detail = f"Deleted {format_message_count(deleted)} from the archive after {period}."

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError
 
+from brokers import clock
 from brokers.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
@@ -20,6 +21,7 @@ from dashboard.cluster.actions.brokers import preview_removal, remove_broker
 from dashboard.common.confirmations.contract import Consent
 from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.messages.actions.erase import erase_job_copies
+from dashboard.messages.actions.storage import delete_expired_messages
 from tests.install.backup.commands import execute, make_key, run
 from tests.install.backup.conftest import on_both_engines, use_database
 from tests.install.backup.stored import read_stored, store, store_each_kind, store_undo
@@ -94,10 +96,61 @@ def test_erased_and_used_copies_do_not_return(shop, backup) -> None:
     for job in (erased, deletion):
         erase_job_copies(get_command_line_actor(), job, Consent(expected_messages=3))
     delete_segments(ArchiveSegment.objects.filter(job_id=used.pk))
+    for _ in range(2):
+        run("restore", backup, "--replace")
+        assert read_stored() == [("shop", "here", "stays")]
+
+
+def test_the_database_that_used_more_copies_has_the_right_ones(shop, backup, empty_file, tmp_path) -> None:
+    used = store_undo(shop, "used", "put back")
+    paused = store_undo(shop, "put back", undo_of=used.pk)
+    run("backup", backup)
+    LedgerBatch.objects.create(job=paused, number=0, written_ms=1)
+    delete_segments(ArchiveSegment.objects.all())
+    run("backup", tmp_path / "newer")
     run("restore", backup, "--replace")
-    assert read_stored() == [("shop", "here", "stays")]
+    assert not read_stored()
+    (tmp_path / "standby").write_bytes(empty_file.read_bytes())
+    with use_database(str(tmp_path / "standby")):
+        run("restore", backup)
+        run("restore", tmp_path / "newer", "--replace")
+        assert not read_stored()
+
+
+def test_used_copies_return_if_their_new_place_is_damaged(shop, backup) -> None:
+    used = store_undo(shop, "used", "put back")
+    run("backup", backup)
+    store_undo(shop, "put back", undo_of=used.pk)
+    delete_segments(ArchiveSegment.objects.all())
+    store(shop, "put back")
+    overwrite_table("letters_archivesegment")
+    run("restore", backup, "--replace", "--ignore-damage", "--expected-messages", 1)
+    assert read_stored() == [("shop", "used", "put back")]
+
+
+@on_both_engines
+def test_erase_now_covers_the_safety_copies_that_a_restore_kept(shop, backup) -> None:
+    run("backup", backup)
+    job = store_undo(shop, "replay", "secret")
+    ArchivedMessage.objects.filter(pk__in=store(shop, "secret", place=Place.COPY)).update(job=job)
     run("restore", backup, "--replace")
-    assert {"secret", "erased later"}.isdisjoint(body for _, _, body in read_stored())
+    erase_job_copies(get_command_line_actor(), Job.objects.get(), Consent(expected_messages=2))
+    assert not read_stored()
+
+
+def test_overdue_messages_stay_for_a_week_after_a_restore(shop, backup, monkeypatch) -> None:
+    update_settings(retention_days=30)
+    ArchivedMessage.objects.filter(pk__in=store(shop, "past the TTL")).update(expires_ms=1)
+    ArchivedMessage.objects.filter(pk__in=store(shop, "past the retention")).update(archived_ms=1)
+    run("backup", backup)
+    output = run("restore", backup, "--replace")
+    delete_expired_messages()
+    assert len(read_stored()) == 2
+    assert "past their TTL or the retention: 2." in output
+    later_s = clock.now_s() + 8 * 86_400
+    monkeypatch.setattr(clock, "now_s", lambda: later_s)
+    delete_expired_messages()
+    assert not read_stored()
 
 
 def test_restore_never_starts_collecting(shop, backup, empty_file, tmp_path) -> None:

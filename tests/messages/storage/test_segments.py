@@ -8,16 +8,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from cryptography.fernet import Fernet
 from django.core.management import call_command
-from django.db import connection
+from django.db import OperationalError, connection, transaction
 from django.test.utils import CaptureQueriesContext
 
 from brokers import clock
 from brokers.collect.disk import DiskSpace
+from brokers.jobs.models import Job, JobState
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.archive import compaction, conversion, segments, space, upkeep
 from brokers.messages.archive.contents import erase_messages, load_contents, read_content
 from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from brokers.messages.replay.replay_job import start_replay
+from brokers.messages.replay.spec import Spec
 from dashboard.accounts.models import Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from dashboard.messages.queries.storage import load_storage_status
@@ -203,3 +206,60 @@ def test_frequent_queries_do_not_read_the_whole_archive(shop):
     for query in queries[-3:]:
         plan = connection.cursor().execute(f"EXPLAIN QUERY PLAN {query['sql']}").fetchone()[-1]
         assert "rowid=?" in plan or ("queue=?" in plan and "place=?" in plan)
+
+
+@pytest.mark.skipif(connection.vendor != "postgresql", reason="SQLite has one writer")
+def test_a_queue_without_a_key_can_be_locked(shop):
+    def store() -> None:
+        try:
+            connection.cursor().execute("SET lock_timeout = 20")
+            archive_bodies(shop, [b"a"])
+        finally:
+            connection.close()
+
+    with transaction.atomic(), ThreadPoolExecutor(1) as pool:
+        segments.lock_keys(shop.pk, "/", "dead")
+        with pytest.raises(OperationalError, match="lock timeout"):
+            pool.submit(store).result()
+
+
+@pytest.mark.skipif(connection.vendor != "postgresql", reason="a setting of PostgreSQL")
+@pytest.mark.parametrize(("configured", "used"), [("off", "on"), ("remote_apply", "remote_apply")])
+def test_storing_waits_for_the_disk_whatever_the_server_does(shop, configured, used):
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute(f"SET LOCAL synchronous_commit = {configured}")
+        archive_bodies(shop, [b"a"])
+        assert cursor.execute("SHOW synchronous_commit").fetchone() == (used,)
+
+
+def test_messages_return_from_a_job_that_1_1_ended(shop):
+    job = start_replay(shop, Spec("/", "dead", from_archive=True), "")
+    archive_storage.claim_messages_for_sending(archive_bodies(shop, [b"a"]), job)
+    upkeep.maintain_archive()
+    assert ROWS.get().place == Place.LEAVING
+    Job.objects.update(state=JobState.CANCELLED)
+    upkeep.maintain_archive()
+    assert ROWS.get().place == Place.HERE
+
+
+def test_expiry_waits_for_an_active_replay(shop):
+    archive_bodies(shop, [b"a"], ttl_ms=0)
+    start_replay(shop, Spec("/", "dead", from_archive=True), "")
+    delete_expired_messages()
+    assert list_segment_bodies() == [b"a"]
+    Job.objects.update(state=JobState.PAUSED)
+    delete_expired_messages()
+    assert not list_segment_bodies()
+
+
+def test_a_damaged_segment_stops_neither_merging_nor_expiry_elsewhere(shop, caplog):
+    ROWS.filter(pk=archive_bodies(shop, [b"a", b"b"])[0]).update(expires_ms=0)
+    ArchiveSegment.objects.update(sealed=bytes(40))
+    archive_bodies(shop, [b"c"])
+    for ttl_ms in (0, None, None):
+        archive_storage.insert_messages(shop, "/", "other", make_deliveries([b"d"]), "", ttl_ms=ttl_ms)
+    upkeep.merge_small_segments()
+    delete_expired_messages()
+    assert ArchiveSegment.objects.get(key__queue="other").count == 2
+    assert ROWS.filter(queue="dead", place=Place.HERE).count() == 3
+    assert "are damaged" in caplog.text
