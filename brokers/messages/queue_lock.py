@@ -26,6 +26,7 @@ from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
+from brokers.messages.interrupted_reads import REQUEUED_WITHIN_MS, may_still_hold_messages
 from brokers.messages.memory_budget import SharedMemoryBudget
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
@@ -49,6 +50,7 @@ _RECORD_EVERY_MS = 5_000
 _PATIENCE_S = 5.0
 # Collecting pauses for this long, and then for as long as the queue is locked.
 _LOCKED_WITHIN_MS = 3_000
+_AWAITING_REQUEUE = "RabbitMQ may not have requeued the messages of an interrupted read yet."
 _RESCUED = (
     "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
 )
@@ -72,6 +74,8 @@ class QueueLock:
         self.rescued = 0
         # While this is true, health checks attribute the queue's requeues to Warren.
         self.is_reading = True
+        # Whether a read under the current temporary policy ended without requeuing its messages.
+        self.was_interrupted = bool(row.policy)
         self._row = row
         self._lease = lease
         self._budget: SharedMemoryBudget | None = None
@@ -136,7 +140,7 @@ class QueueLock:
         """Create a temporary policy that prevents message loss during a read, if `guard` calls for one.
 
         The new policy is based on `in_force`, the policy that currently applies to the queue. Return False if the
-        broker refuses the new policy or an earlier temporary policy still exists.
+        broker refuses the new policy or an earlier temporary policy can't be reused.
 
         Raises BrokerError, or QueueBusyError if the lock was lost.
         """
@@ -144,11 +148,19 @@ class QueueLock:
             return True
         row = self._row
         if row.policy or row.safety_queue:
-            return False
+            is_same_kind = bool(row.safety_queue) == (guard is CrashProtection.SAFETY_QUEUE)
+            return is_same_kind and row.guard_problem == _AWAITING_REQUEUE and self._put_policy(guard, in_force)
         token = secrets.token_hex(4)
         row.policy = f"{GUARD_NAME}{token}"
         row.safety_queue = f"warren.safety.{token}" if guard is CrashProtection.SAFETY_QUEUE else ""
         self.renew(policy=row.policy, safety_queue=row.safety_queue)
+        return self._put_policy(guard, in_force)
+
+    def _put_policy(self, guard: CrashProtection, in_force: Policy | None) -> bool:
+        row = self._row
+        # If this read is interrupted too, the wait for a requeue starts again.
+        row.guard_problem = ""
+        self.renew(guard_problem="")
         try:
             safety_net.create_temporary_policy_and_queue(self.broker, row, guard, in_force)
         except ResponseError as error:
@@ -160,13 +172,16 @@ class QueueLock:
     def remove_temporary_policy(self) -> None:
         """Delete the temporary policy and its dead-letter queue, archiving any messages in that queue.
 
-        If this fails, a later cleanup tries again.
+        If this fails, or RabbitMQ has yet to requeue an interrupted read's messages, a later cleanup tries again.
         """
         row = self._row
         if not row.policy and not row.safety_queue:
             return
         stored: list[int] = []
         try:
+            if self._is_awaiting_requeue():
+                self._lease.renew(guard_problem=row.guard_problem, peeked_ms=row.peeked_ms)
+                return
             safety_net.delete_temporary_policy_and_queue(
                 self.broker, row, lambda messages: stored.extend(self._archive_dead_lettered_messages(messages))
             )
@@ -177,9 +192,20 @@ class QueueLock:
             )
         else:
             row.policy = row.safety_queue = row.guard_problem = ""
+            self.was_interrupted = False
             # The connection closed cleanly, so the broker has received every ack.
             ArchivedMessage.objects.filter(pk__in=stored).update(acknowledged=True)
         self._lease.renew(policy=row.policy, safety_queue=row.safety_queue, guard_problem=row.guard_problem)
+
+    def _is_awaiting_requeue(self) -> bool:
+        """Return whether the policy must stay, and note since when. Raises BrokerError."""
+        row = self._row
+        if not self.was_interrupted or not may_still_hold_messages(self.broker, row.vhost, row.queue):
+            return False
+        if row.guard_problem != _AWAITING_REQUEUE:
+            row.guard_problem = _AWAITING_REQUEUE
+            row.peeked_ms = clock.now_ms()
+        return clock.now_ms() - (row.peeked_ms or 0) < REQUEUED_WITHIN_MS
 
     def _archive_dead_lettered_messages(self, messages: Sequence[Delivery]) -> list[int]:
         """Archive messages that were read from the temporary dead-letter queue, and return their row IDs."""
@@ -242,6 +268,9 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
         hold.remove_temporary_policy()
         yield hold
         hold.record_acks_as_received()
+    except BrokerError:
+        hold.was_interrupted = True
+        raise
     finally:
         hold.release()
 

@@ -6,16 +6,19 @@ from collections.abc import Iterator
 
 import pytest
 
-from brokers.messages import archiving, queue_lock
+from brokers.messages import archiving, interrupted_reads, queue_lock
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from tests.support.archive import read_body
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
@@ -97,3 +100,24 @@ def test_archiving_works_if_a_leftover_queue_cannot_be_deleted(narrow: Broker, b
     assert queue_lock.release_abandoned_locks() == 0
     assert queue_lock.find_leftover_temporary_policy(narrow, vhost, "dlq") is None
     assert queues(broker, vhost) == [("dlq", "quorum")]
+
+
+def test_policy_stays_until_a_lost_connections_messages_are_requeued(
+    here: Broker, broker: TestBroker, vhost: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read_and_time_out() -> None:
+        with queue_lock.lock_queue(here, vhost, "dlq") as hold:
+            assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, None)
+            lost.channel().basic_consume("dlq", lambda *_: None)
+            raise build_reply_timeout_error("the broker", 10)
+
+    monkeypatch.setattr(interrupted_reads, "STATS_LAG_S", 0.9)
+    # The broker hasn't noticed that this connection is lost.
+    with broker.connect(vhost) as lost:
+        for _ in range(2):
+            with pytest.raises(BrokerError):
+                read_and_time_out()
+        assert len(broker.api("GET", f"policies/{vhost}")) == 1
+    wait_until(lambda: not queue_lock.release_abandoned_locks(), 60, "the policy is removed")
+    assert not broker.api("GET", f"policies/{vhost}")
+    assert sorted(map(read_body, ArchivedMessage.objects.all())) == [b"0", b"1"]

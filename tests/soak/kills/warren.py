@@ -130,7 +130,7 @@ class Warren:
             if answer.ok:
                 is_json = answer.headers.get("Content-Type", "").startswith("application/json")
                 return answer.json() if is_json and answer.content else answer.text
-            if answer.status_code not in {409, 503} or time.monotonic() > end:
+            if answer.status_code not in {409, 429, 503} or time.monotonic() > end:
                 raise RefusedError(f"{method} {path}: {answer.status_code} {answer.text[:500]}")
             time.sleep(0.5)
 

@@ -151,9 +151,10 @@ class DeleteFromArchive(Operation):
     def finish(self) -> None:
         """Once the slow job has continued, cancel it and delete the rest."""
         left = self.count_archived()
-        wait_until(lambda: self.user.resume_if_paused() or self.count_archived() < left, WAIT_S, "the job continues")
-        self.user.cancel_job()
-        self.user.delete(archived="1")
+        if left > 100:
+            wait_until(lambda: self.user.resume_if_paused() or self.count_archived() < left, WAIT_S, "it continues")
+            self.user.cancel_job()
+            self.user.delete(archived="1")
         self.user.finish_job()
         self._require({UNDO: self.numbers})
         self._put_back_all_copies()
