@@ -42,8 +42,10 @@ class Job(models.Model):
 
     kind = models.CharField(max_length=40)
     broker = models.ForeignKey(Broker, on_delete=models.SET_NULL, null=True, related_name="jobs")
-    # The resource that the job uses exclusively while it is live. Empty if the job needs none.
+    # The resource that the job uses while it is live. Empty if the job needs none.
     source = models.TextField(blank=True, default="")
+    # Null if the job needs its source to itself. Jobs with different keys can share a source.
+    share_key = models.CharField(max_length=64, null=True)  # noqa: DJ001 - a default would rebuild the table on SQLite
     title = models.TextField()
     params = models.JSONField(default=dict)
     state = models.CharField(max_length=10, choices=JobState.choices, default=JobState.QUEUED)
@@ -74,7 +76,9 @@ class Job(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(
-                fields=["source"], condition=Q(state__in=list(map(str, LIVE))) & ~Q(source=""), name="job_source"
+                fields=["source"],
+                condition=Q(state__in=list(map(str, LIVE))) & ~Q(source="") & Q(share_key=None),
+                name="job_source",
             ),
         ]
         indexes: ClassVar[list[models.Index]] = [

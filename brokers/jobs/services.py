@@ -30,6 +30,14 @@ class JobError(Exception):
 class BusyError(JobError):
     """Another unfinished job is using the same resource. `job` is the other job."""
 
+    def __init__(self, job: Job) -> None:
+        who = f", started by {job.by_whom}," if job.by_whom else ""
+        # Omit the job's title, which may name a resource that this user can't view.
+        super().__init__(
+            f"Job {job.pk}{who} is using the same source and is {job.state}. Wait for the job to end, or cancel it.",
+            job,
+        )
+
 
 class JobEndedError(JobError):
     """Raised on an attempt to pause, resume or cancel a job that has already ended."""
@@ -40,6 +48,7 @@ def create_job(
     *,
     title: str,
     source: str = "",
+    share_key: str | None = None,
     broker: Broker | None = None,
     params: Mapping[str, Any] | None = None,
     by_whom: str = "",
@@ -47,7 +56,8 @@ def create_job(
     """Create a job and queue it. A worker starts it about a second after the transaction commits.
 
     `title` describes the job to users. `source` names a resource that only one job may use at a time. Raises BusyError
-    if another unfinished job is using that resource, unless only that job is automatic.
+    if another unfinished job is using that resource, unless only that job is automatic. This check skips jobs with
+    a `share_key`, so a caller whose source can be shared must look for conflicts itself.
     """
     for _ in range(_TRIES):
         try:
@@ -56,6 +66,7 @@ def create_job(
                     kind=kind,
                     title=title,
                     source=source,
+                    share_key=share_key,
                     broker=broker,
                     params=dict(params or {}),
                     by_whom=by_whom[:150],
@@ -68,13 +79,7 @@ def create_job(
         if other is not None and other.is_automatic and not (params or {}).get("automatic"):
             _supersede_job(other.pk)
         elif other is not None:
-            who = f", started by {other.by_whom}," if other.by_whom else ""
-            # Omit the other job's title, which may name a resource that this user can't view.
-            raise BusyError(
-                f"Job {other.pk}{who} is using the same source and is {other.state}. Wait for the job to end, or "
-                "cancel it.",
-                other,
-            ) from failure
+            raise BusyError(other) from failure
         # The other job ended between the two statements.
     raise failure
 

@@ -19,7 +19,7 @@ from django.db.models import Q
 
 from brokers import clock, leases
 from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.jobs.models import Job, JobState
+from brokers.jobs.models import JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
 from brokers.messages.archive_notes import ArchiveNote, Doubt
@@ -31,7 +31,7 @@ from brokers.messages.memory_budget import SharedMemoryBudget
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
-from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.periodic.parts import run_part
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError, ResponseError
@@ -255,7 +255,7 @@ class QueueLock:
 @contextmanager
 def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = None) -> Iterator[QueueLock]:
     """Lock a queue for a peek or job. Raises QueueBusyError if it stays busy for several seconds."""
-    job = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state=JobState.RUNNING).first()
+    job = get_exclusive_jobs(broker.pk, vhost, queue).filter(state=JobState.RUNNING).first()
     if job is not None and job.pk != job_id:
         raise QueueBusyError(f"Job {job.pk} is using {queue}. Pause the job, or wait for it to end.")
     suspend_auto_scans(broker.pk, vhost, queue)

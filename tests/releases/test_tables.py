@@ -38,6 +38,12 @@ DELIBERATE_BREAKS = {"letters_archivekey.broker_id: new foreign key blocks delet
 UNREACHABLE = {
     'letters_scan: new unique constraint ("broker_id", "vhost", "queue") WHERE "expires_ms" = 253370764800000'
 }
+# Their jobs have no share key, so they still exclude each other and every job that reads the queue.
+_LIVE_SOURCE = """("source") WHERE ("state" IN ('queued', 'running', 'waiting', 'paused') AND NOT ("source" = '')"""
+RELAXED = {
+    f"jobs_job: removed unique constraint {_LIVE_SOURCE})",
+    f'jobs_job: new unique constraint {_LIVE_SOURCE} AND "share_key" IS NULL)',
+}
 
 
 def read_file(path: Path) -> dict[str, Table]:
@@ -64,7 +70,7 @@ def read_used_tables(release: str, scratch: Path) -> dict[str, Table]:
 def test_migrations_keep_what_the_release_uses(release: str, tmp_path: Path) -> None:
     copy_migrated_database(tmp_path / "today")
     found = set(find_breaking_changes(read_used_tables(release, tmp_path / "old"), read_file(tmp_path / "today")))
-    known = RELEASED_BREAKS.get(release, set()) | DELIBERATE_BREAKS | UNREACHABLE
+    known = RELEASED_BREAKS.get(release, set()) | DELIBERATE_BREAKS | UNREACHABLE | RELAXED
     assert not found - known, "\n".join([f"A running {release} would fail:", *sorted(found - known)])
     assert not known - found, "Remove the repaired entries from RELEASED_BREAKS."
 

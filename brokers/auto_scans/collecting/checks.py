@@ -16,7 +16,7 @@ from brokers.messages.models import ArchiveKey
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.queue_lock import find_leftover_temporary_policy
 from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
+from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.dead_letters import get_dead_letter_settings, is_named_like_dead_letter_queue
 from brokers.rabbitmq.derived_policy import is_delivery_limit_disabled
@@ -72,7 +72,7 @@ def find_obstacle_in_records(broker: Broker, vhost: str, queue: str) -> Obstacle
     if not all(map(segments.can_decrypt, ArchiveKey.objects.filter(broker=broker, vhost=vhost, queue=queue))):
         return UNREADABLE_KEY
     jobs = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE)
-    if any(job.kind != REPLAY or _uses_queue(parse_replay_spec(job.params)) for job in jobs):
+    if any(job.kind != REPLAY or parse_replay_spec(job.params).uses_queue for job in jobs):
         return REPLAYING
     if find_leftover_temporary_policy(broker, vhost, queue):
         return LEFTOVER_POLICY
@@ -87,10 +87,6 @@ def find_obstacle_in_role(broker: Broker, vhost: str, queue: str) -> Obstacle | 
     if not is_known or detail.is_dead_letter_queue:
         return None
     return RETRY_QUEUE if detail.waits else NOT_DEAD_LETTERS
-
-
-def _uses_queue(spec: Spec) -> bool:
-    return not spec.from_archive or (spec.target.is_put_back and spec.target.requires_publishing)
 
 
 def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> Obstacle | None:

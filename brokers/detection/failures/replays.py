@@ -66,7 +66,7 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     remaining = Q(Exists(ScanGroup.objects.filter(group=OuterRef("pk"), scan__in=scans, count__gt=0)))
     # If a later job took the group's last messages, that job's result decides.
     later = GroupEvent.objects.filter(group=OuterRef("pk"), job__gt=job, kind__in=[Kind.REPLAYED, Kind.ARCHIVED])
-    remaining |= Q(Exists(later))
+    remaining |= Q(Exists(later.exclude(job__ended_ms__lt=job.ended_ms or 0)))
     if spec.from_archive:  # The scan may not have the newest messages yet.
         archived = ArchivedMessage.objects.filter(place).exclude(place=Place.COPY).values("group_key")
         index = next((scan for scan in scans if scan.is_archive), None)

@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from django.db.models import QuerySet
 
-from brokers.jobs.models import Job
+from brokers.jobs.models import LIVE, Job
 from brokers.large_tables import match_ids
 from brokers.messages import archive_storage
 from brokers.messages.archive import segments
@@ -52,6 +52,8 @@ class ArchiveSource(StoredSource):
         # The user has decided about these messages, or they go to no consumer.
         self._ignores_doubts = spec.settles is not None or spec.target.is_put_back
         self._read_segment = lru_cache(maxsize=2)(segments.read_segment)
+        live = Job.objects.filter(source=job.source, state__in=LIVE).values_list("pk", "params__target__is_put_back")
+        self._live_job_ids = {pk for pk, is_put_back in live if not is_put_back}
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
         ids: list[int] = []
@@ -68,7 +70,9 @@ class ArchiveSource(StoredSource):
 
     def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
         segments.lock_keys(*self._queue)
-        ours = archive_storage.claim_messages_for_sending([message.archive_id for message in messages], self._job)
+        last_jobs = _get_rows([message.archive_id for message in messages]).values_list("pk", "job")
+        ids = [pk for pk, job_id in last_jobs if not self._is_concurrent_job(job_id)]
+        ours = archive_storage.claim_messages_for_sending(ids, self._job)
         return [message.archive_id in ours for message in messages]
 
     def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
@@ -89,6 +93,16 @@ class ArchiveSource(StoredSource):
         if notes:
             self._release_with_notes(notes)
 
+    def _is_concurrent_job(self, job_id: int | None) -> bool:
+        """Return whether to leave a message to the job that last tried to send it.
+
+        That job may have come to doubt the message since this pass read the ledgers. It also relies on the row's `job`
+        in order not to send the message again.
+        """
+        if job_id is None or self._job.share_key is None:
+            return False
+        return job_id > self._job.pk or job_id in self._live_job_ids
+
     def _release_with_notes(self, notes: dict[int, str]) -> None:
         groups: defaultdict[tuple[Doubt, str], list[int]] = defaultdict(list)
         for pk, code, old_note in _get_rows(list(notes)).values_list("pk", "doubt", "note"):
@@ -98,8 +112,8 @@ class ArchiveSource(StoredSource):
             _get_rows(ids).update(place=Place.HERE, doubt=doubt, note=note)
 
     def _iter_selected_sizes(self) -> Iterator[tuple[int, int]]:
-        for pk, size, digest in self._rows.order_by().values_list("pk", "size", "digest").iterator():
-            if self.spec.has_archive_ids and pk not in self._ids:
+        for pk, size, digest, job_id in self._rows.order_by().values_list("pk", "size", "digest", "job").iterator():
+            if (self.spec.has_archive_ids and pk not in self._ids) or self._is_concurrent_job(job_id):
                 continue
             if not self._digests or bytes(digest) in self._digests:
                 yield pk, size

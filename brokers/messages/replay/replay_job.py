@@ -1,36 +1,78 @@
-"""Starts replay jobs, at most one per queue."""
+"""Starts replay jobs. A queue has either one job, or several that use only its stored messages."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import secrets
 
 import msgspec
 from django.db import transaction
+from django.db.models import Q, QuerySet
 
 from brokers.jobs import services as jobs
-from brokers.jobs.models import Job
+from brokers.jobs.models import LIVE, Job
 from brokers.messages.replay.attachment import Attachment, save_attachment
 from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
 
 
 def build_queue_lock_key(broker_id: int, vhost: str, queue: str) -> str:
-    """Return the key that jobs use to lock a queue, so that only one job uses the queue at a time."""
+    """Return the `Job.source` of the jobs on a queue, its archive and its undo copies."""
     return json.dumps([broker_id, vhost, queue])
+
+
+def get_exclusive_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
+    """Return the jobs, in any state, that need a queue to themselves."""
+    return Job.objects.filter(source=build_queue_lock_key(broker_id, vhost, queue), share_key=None)
+
+
+def find_conflicting_job(broker_id: int, spec: Spec, attachment: Attachment | None) -> Job | None:
+    """Return an unfinished job that keeps this one from starting."""
+    others = Job.objects.filter(source=build_queue_lock_key(broker_id, spec.vhost, spec.queue), state__in=LIVE)
+    if share_key := _build_share_key(spec, attachment):
+        others = others.filter(Q(share_key=None) | Q(share_key=share_key))
+    return others.first()
+
+
+def _build_share_key(spec: Spec, attachment: Attachment | None) -> str | None:
+    """Return a key that is the same for a repeated request, or None if the job must run alone."""
+    # Resolving doubts would report a message that another job has claimed as missing.
+    if spec.uses_queue or spec.settles is not None:
+        return None
+    if spec.undo_of is not None:
+        return f"undo {spec.undo_of}"
+    if spec.target.kind == "nowhere" and spec.select.count is None:
+        # Only a count was confirmed. Newer messages would take the place of those that another job removes.
+        return None
+    # A selection from a scan shrinks while its job runs, and its last message leaves last.
+    last_digest = attachment.digests[-1:] if attachment else ()
+    request = (spec.target, msgspec.structs.replace(spec.select, from_scan=None), last_digest)
+    return hashlib.sha256(msgspec.json.encode(request, order="deterministic")).hexdigest()
 
 
 @transaction.atomic
 def start_replay(
     broker: Broker, spec: Spec, by_whom: str, target_broker: Broker | None = None, attachment: Attachment | None = None
 ) -> Job:
-    """Queue a replay job. Raises BusyError if another job is using the same queue."""
+    """Queue a replay job. Raises BusyError if it conflicts with an unfinished job."""
     spec = msgspec.structs.replace(spec, token=secrets.token_hex(6))
     title = f"{spec.queue} → {describe_target(spec.target, target_broker)}"
     # A synchronous job claims archived messages one by one, and must work while a replay is paused.
     source = "" if spec.is_synchronous else build_queue_lock_key(broker.pk, spec.vhost, spec.queue)
+    if source:
+        # The lock keeps two conflicting requests from both passing the check.
+        Broker.objects.select_for_update(no_key=True).filter(pk=broker.pk).first()
+        if other := find_conflicting_job(broker.pk, spec, attachment):
+            raise jobs.BusyError(other)
     job = jobs.create_job(
-        REPLAY, title=title, source=source, broker=broker, params=serialize_replay_spec(spec), by_whom=by_whom
+        REPLAY,
+        title=title,
+        source=source,
+        share_key=_build_share_key(spec, attachment),
+        broker=broker,
+        params=serialize_replay_spec(spec),
+        by_whom=by_whom,
     )
     if attachment is not None:
         save_attachment(job, attachment)

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 
 from django.db import transaction
 
-from brokers.jobs.models import Job
 from brokers.messages import safety_copies
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.signals import archive_changed
@@ -20,7 +19,7 @@ from brokers.messages.identity import compute_digest_ignoring_dead_lettering
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
-from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.messages.replay.spec import REPLAY
 
 # A ledger line's new outcome once its message is archived, in order of matching priority.
@@ -41,7 +40,7 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
     Messages that were found at the replay's target become safety copies. Others that may have been sent are marked as
     possible duplicates.
     """
-    job = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker_id, vhost, queue)).order_by("-pk").first()
+    job = get_exclusive_jobs(broker_id, vhost, queue).filter(kind=REPLAY).order_by("-pk").first()
     if job is None:
         return
     ledger.mark_pending_messages_as_possibly_sent(job.pk)

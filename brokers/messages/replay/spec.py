@@ -179,6 +179,11 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     is_synchronous: bool = False
 
     @property
+    def uses_queue(self) -> bool:
+        """Whether the job locks the queue on the broker, to read it or to put messages back."""
+        return not self.from_archive or (self.target.is_put_back and self.target.requires_publishing)
+
+    @property
     def source_name(self) -> str:
         if self.undo_of is not None:
             return "undo copies"

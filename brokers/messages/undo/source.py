@@ -33,7 +33,7 @@ def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterat
 
 
 class UndoSource(StoredSource):
-    """Copies need no reservation, because a queue has one job at a time and its ledger lists the copies that stayed."""
+    """Copies need no reservation, because one job at a time uses them, and its ledger lists those that stayed."""
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
         batch: list[SourceMessage] = []

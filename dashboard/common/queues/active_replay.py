@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.jobs.models import LIVE, Job
-from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.jobs.models import LIVE
+from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 
@@ -14,7 +14,7 @@ def check_no_active_replay(broker: Broker, vhost: str, queue: str) -> None:
     Call this before removing messages from the queue. If messages disappeared during a replay, the replay would send
     newer messages that the user never selected.
     """
-    job = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE).first()
+    job = get_exclusive_jobs(broker.pk, vhost, queue).filter(state__in=LIVE).first()
     if job is not None:
         raise ActionRefusedError(
             f"Replay {job.pk} is still using this queue. Cancel the replay, or wait for it to end."

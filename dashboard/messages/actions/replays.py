@@ -14,7 +14,7 @@ from django.db import transaction
 
 from brokers import clock
 from brokers.jobs import services as jobs
-from brokers.jobs.models import LIVE, Job, JobState
+from brokers.jobs.models import Job, JobState
 from brokers.messages.archive_notes import (
     get_duplicate_warning,
 )
@@ -33,7 +33,7 @@ from brokers.messages.replay.dry_run import (
     forecast_replay_of_messages,
 )
 from brokers.messages.replay.dry_run_report import DryRun
-from brokers.messages.replay.replay_job import build_queue_lock_key, describe_target, start_replay
+from brokers.messages.replay.replay_job import describe_target, find_conflicting_job, start_replay
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker
@@ -186,7 +186,7 @@ def start_audited_replay(
     `summary` to store it with the job.
 
     Raises RefusedError, ActionRefusedError, UnavailableSourceOrTargetError and ConfirmationRequiredError. Raises
-    BusyError if the queue is already being replayed.
+    BusyError if it conflicts with an unfinished job.
     """
     request = _validate_request(actor, broker, request)
     intent = {
@@ -229,9 +229,7 @@ def _refuse_if_target_would_overflow(actor: Actor, broker: Broker, request: Repl
 
     Raises BrokerError if the check itself fails.
     """
-    if Job.objects.filter(
-        source=build_queue_lock_key(broker.pk, request.vhost, request.queue), state__in=LIVE
-    ).exists():
+    if find_conflicting_job(broker.pk, request.job_spec, request.attachment):
         return  # `start` refuses, and names that job
     # The job sets a temporary policy in any case, so its check may too.
     request = replace(request, allow_policy=True)
