@@ -90,8 +90,9 @@ def insert_messages(
     """
     group_keys = compute_initial_group_keys(reader or load_content_reader(queue), messages)
     digests = digests or [hash_message(message) for message in messages]
-    expires_ms = None if ttl_ms is None else clock.now_ms() + ttl_ms
-    shared = (broker.pk, vhost, queue, clock.now_ms(), by_whom[:150], SEALED_PLACES.get(place, place.value), expires_ms)
+    now_ms = clock.now_ms()
+    expires_ms = None if ttl_ms is None else now_ms + ttl_ms
+    shared = (broker.pk, vhost, queue, now_ms, by_whom[:150], SEALED_PLACES.get(place, place.value), expires_ms)
     texts = [(note.text, note.doubt.value) for note in notes] or [("", "")] * len(messages)
     values = [
         (

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from django.db.models import QuerySet
+from django.db.models import F, QuerySet
 
 from brokers.jobs.models import LIVE, Job
 from brokers.large_tables import match_ids
@@ -121,16 +121,16 @@ class ArchiveSource(StoredSource):
     def _load_messages(self, ids: list[int]) -> Iterator[SourceMessage]:
         """Model instances would take longer to build than their messages take to send."""
         columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt", "note")
-        rows = sorted(_get_rows(ids).values_list(*columns))
+        rows = sorted(_get_rows(ids).values_list(*columns, F("expires_ms") - F("archived_ms")))
         contents = {pk: self._read_segment(segment).get(slot) if segment else None for pk, segment, slot, *_ in rows}
         if elsewhere := [pk for pk, content in contents.items() if content is None]:
             contents |= {row.pk: read_content(row) for row in load_contents(_get_rows(elsewhere))}
-        for pk, _, _, redelivered, digest, group_key, code, note in rows:
+        for pk, _, _, redelivered, digest, group_key, code, note, ttl_ms in rows:
             if (content := contents[pk]) is None:
                 continue
             doubt = str(read_doubt(code, note).label) if (code or note) and not self._ignores_doubts else ""
             delivery = build_delivery(content, redelivered=redelivered)
-            yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt)
+            yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt, ttl_ms=ttl_ms)
 
 
 def _get_rows(ids: Sequence[int]) -> QuerySet[ArchivedMessage]:

@@ -36,6 +36,7 @@ class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     group_key: str = ""
     slot: tuple[int, int] = (0, 0)
     doubt: str = ""
+    ttl_ms: int | None = None
 
 
 class ReplayMessage(msgspec.Struct, gc=False):

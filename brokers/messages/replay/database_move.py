@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Final
 
+from django.db.models import F
+
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.space import require_archive_space
 from brokers.messages.archive_notes import ArchiveNote, Doubt
@@ -94,10 +96,14 @@ class _DatabaseMove:
             self._broker, spec.vhost, spec.queue, [one.raw for one in batch], job.by_whom, notes, is_put_back=True
         )
         ArchivedMessage.objects.filter(pk__in=ids).update(acknowledged=True, job=job)
+        # As in RabbitMQ, the TTL starts again. Otherwise, a message could expire as soon as it is back.
+        for ttl_ms in {one.ttl_ms for one in batch if one.ttl_ms is not None}:
+            expiring = [pk for pk, one in zip(ids, batch, strict=True) if one.ttl_ms == ttl_ms]
+            ArchivedMessage.objects.filter(pk__in=expiring).update(expires_ms=F("archived_ms") + ttl_ms)
 
     def _build_entry(self, message: SourceMessage) -> Entry:
         raw = message.raw
-        entry = Entry(message.digest, b"", b"", len(raw.body), raw.redelivered, None)
+        entry = Entry(message.digest, b"", b"", len(raw.body), raw.redelivered, None, ttl_ms=message.ttl_ms)
         # An undo copy has no row, so the ledger keeps its duplicate warning.
         is_in_doubt = self._doubts.classify(raw, message.digest).outcome is not None
         entry.note = message.doubt or (str(Doubt.SENT.label) if is_in_doubt else "")

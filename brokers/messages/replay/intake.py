@@ -158,6 +158,7 @@ class MessageIntake:
             repeat=verdict.repeat,
             body_id=outgoing.body_id,
             is_unchanged=outgoing.is_unchanged,
+            ttl_ms=incoming.ttl_ms,
             unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body

@@ -130,6 +130,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     unmasked_id: bytes | None = None
     # The message was put back in its queue with the same digest.
     is_unchanged: bool = False
+    # The TTL that the message had in the archive, for its undo copy.
+    ttl_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

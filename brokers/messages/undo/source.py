@@ -20,16 +20,19 @@ _BATCH_BYTES: Final = 8 << 20
 
 
 def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterator[SourceMessage]:
-    """Yield a job's copies, with the duplicate warnings that they had when they were deleted from the archive."""
+    """Yield a job's copies, with the TTLs and duplicate warnings that they had in the archive."""
     doubts: defaultdict[bytes, list[str]] = defaultdict(list)
     warnings = set(Doubt.labels) - {""}
-    for line in () if ignores_doubts else ledger.iter_logged_messages(job_id, {ledger.MessageOutcome.DELETED}):
-        if line.entry.note in warnings:
+    ttls_ms: dict[bytes, int] = {}
+    for line in ledger.iter_logged_messages(job_id, {ledger.MessageOutcome.DELETED, ledger.MessageOutcome.SENT}):
+        if line.entry.ttl_ms is not None:
+            ttls_ms[line.entry.digest] = line.entry.ttl_ms
+        if line.entry.note in warnings and not ignores_doubts:
             doubts[line.entry.digest].append(line.entry.note)
     for slot, message in iter_undo_copies(job_id):
         digest = hash_message(message)
         doubt = doubts[digest].pop() if doubts.get(digest) else ""
-        yield SourceMessage(build_delivery(message), digest, slot=slot, doubt=doubt)
+        yield SourceMessage(build_delivery(message), digest, slot=slot, doubt=doubt, ttl_ms=ttls_ms.get(digest))
 
 
 class UndoSource(StoredSource):

@@ -12,6 +12,7 @@ from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.models import ArchiveSegment
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.spec import Target
+from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -188,3 +189,14 @@ def test_undoing_a_deletion_keeps_the_duplicate_warning(watched_broker, vhost, s
     assert (job.counts["in_doubt"], shop.bodies("work")) == (1, [b"a", b"b"])
     run_job_inline(start_job_for_unconfirmed_messages(job, None, "", again=True))
     assert shop.bodies("work") == [b"b"]
+
+
+def test_undone_deletion_keeps_each_ttl_and_is_no_arrival(offline, api):
+    archive_storage.insert_messages(
+        offline, "/", "dead", [Delivery(1, False, b"", b"", b"\0\0", b"c")], "", ttl_ms=9000
+    )
+    api.call("POST", f"/replays/{discard(api, offline)['replay_id']}/put-back")
+    run_job()
+    rows = archiving.get_archived_messages(offline, "/", "dead")
+    assert [row.expires_ms and row.expires_ms - row.archived_ms for row in rows] == [None, None, None, 9000]
+    assert count_removed_messages(offline.pk, "/", "dead", 0) == 4
