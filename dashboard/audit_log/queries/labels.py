@@ -72,6 +72,7 @@ _LABELS: Final = {
     "letters.look": "Peek at messages",
     "letters.move_copies": "Move safety copies to archive",
     "letters.view_copies": "View safety copies",
+    "letters.stop_publish": "Stop publishing a file",
     "letters.put_back": "Put back messages",
     "letters.erase": "Erase message copies",
     "letters.disable_undo": "Continue without undo",

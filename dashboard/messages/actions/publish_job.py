@@ -25,7 +25,8 @@ from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.messages import audit_publish, format_publish_counts
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
 
@@ -65,6 +66,24 @@ def start_publish_job(actor: Actor, target: PublishTarget, file: IO[bytes], max_
                 "Warren's disk is too full for this file. Use `warren messages publish`."
             ) from error
     return job
+
+
+def stop_publish_job(actor: Actor, job: Job) -> None:
+    """Raises RefusedError, or ActionRefusedError if the job has ended."""
+    with act(
+        actor,
+        "letters.stop_publish",
+        needs=None,
+        permission=Permission.REPLAY,
+        broker=job.broker,
+        vhost=job.params["vhost"],
+        subject=f"job {job.pk}",
+    ) as done:
+        try:
+            stopped = jobs.cancel_job(job.pk)
+        except jobs.JobEndedError as error:
+            raise ActionRefusedError(error.detail) from error
+        done.detail = "The job will stop after the messages in flight." if stopped.is_live else stopped.detail
 
 
 def load_outcome(job: Job) -> FileOutcome:

@@ -17,7 +17,6 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publish import PublishStatus
@@ -106,9 +105,9 @@ def publish_job_page(request: HttpRequest, broker_id: int, job_id: int) -> HttpR
     require_permission(rights, Permission.REPLAY, broker, vhost)
     if request.method == "POST":
         try:
-            jobs.cancel_job(job.pk)
-        except jobs.JobEndedError as error:
-            messages.warning(request, error.detail)
+            publish_job.stop_publish_job(get_request_actor(request), job)
+        except ActionRefusedError as error:
+            messages.warning(request, str(error))
         return redirect(request.get_full_path())
     context = _describe_job(job)
     if job.params["whole"] and not rights.can_see_whole_broker(broker.pk):

@@ -171,6 +171,7 @@ def test_stopped_job_names_the_first_unsent_line(dialog, empty, monkeypatch, dja
         run_last_job()
     arrived = empty.count("work")
     assert 100 <= arrived < 2000
+    assert AuditEntry.objects.get(action="letters.stop_publish").outcome == "done"
     assert f"Line {arrived + 1:,}: This message and all later" in dialog.client.get(url).text
     assert not UploadPart.objects.exists()
 
