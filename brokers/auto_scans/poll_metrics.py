@@ -17,8 +17,11 @@ from brokers.clock import MINUTE_MS
 from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.statistics_interval import BEAT_MS, Floats
+from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.place_field import SEALED_PLACES
 from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
+from brokers.messages.failure_time import read_failure_time
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.metrics.derive import compute_latest_slope
 from brokers.registry.models import Broker
@@ -156,20 +159,36 @@ class _CollectedQueues:
         is_new_minute = self._snapshot.at_ms // MINUTE_MS != self._last.at_ms // MINUTE_MS
         is_due = np.isnan(times_ms) | (counts < self._get_previous(COLLECTED)) | is_new_minute
         for row in np.flatnonzero(is_due & (counts > 0)).tolist():
-            times = ArchivedMessage.objects.filter(**self._places[row]).order_by("pk").values_list("archived_ms")
-            # The index is in ID order only within one stored place.
-            firsts = [
-                times.filter(place__stored_in=[place]).first()
-                for place in (Place.HERE.value, SEALED_PLACES[Place.HERE])
-            ]
-            times_ms[row] = min((first[0] for first in firsts if first), default=np.nan)
+            oldest = self._find_oldest_message(row)
+            times_ms[row] = oldest.archived_ms if oldest else np.nan
         return times_ms
 
+    def _find_oldest_message(self, row: int) -> ArchivedMessage | None:
+        messages = ArchivedMessage.objects.filter(**self._places[row]).order_by("pk").defer("plain_body")
+        # The index is in ID order only within one stored place.
+        firsts = [
+            messages.filter(place__stored_in=[place]).first() for place in (Place.HERE.value, SEALED_PLACES[Place.HERE])
+        ]
+        return min((first for first in firsts if first), key=lambda first: first.archived_ms, default=None)
+
+    def _read_oldest_failure_age(self, row: int) -> float:
+        """Return the seconds since the oldest message failed, or NaN if that is unknown."""
+        oldest = self._find_oldest_message(row)
+        if oldest is None:
+            return np.nan
+        try:
+            message = read_content(oldest)
+        except (ArchiveUnreadableError, MessageGoneError):
+            return np.nan
+        failed_s = read_failure_time(message.properties, message.body)
+        return np.nan if failed_s is None else self._snapshot.at_ms / 1000 - failed_s
+
     def _compute_ages(self, oldest_ms: Floats) -> Floats:
-        """The oldest message keeps the age that it had in the queue, until it leaves the archive."""
+        """The oldest message keeps the age that it had in the queue. Its successor can't be older than that."""
         previous = include_collected(self._get_previous, "time_lag")
-        is_same = (previous > 0) & ~np.isnan(oldest_ms) & ~(oldest_ms > self._get_previous(_OLDEST_MS))
-        continued = np.where(is_same, previous + (self._snapshot.at_ms - self._last.at_ms) / 1000, np.nan)
+        continued = np.where(previous > 0, previous + (self._snapshot.at_ms - self._last.at_ms) / 1000, np.nan)
+        for row in np.flatnonzero(oldest_ms > self._get_previous(_OLDEST_MS)).tolist():
+            continued[row] = np.minimum(continued[row], self._read_oldest_failure_age(row))
         archived = np.maximum(self._snapshot.at_ms - oldest_ms, 0) / 1000
         ages: Floats = np.where(np.isnan(oldest_ms), self._get_current("time_lag"), np.fmax(continued, archived))
         return np.round(ages, 1)

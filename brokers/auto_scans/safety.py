@@ -45,6 +45,15 @@ DELIVERY_COUNT_RISK: Final = (
 RAISES_COUNTS: Final = Obstacle(
     DELIVERY_COUNT_RISK, "Use a classic queue, or accept this risk in a rule that allows raising delivery counts."
 )
+_WRONG_TYPE: Final = "Only classic and quorum queues are scanned automatically."
+_EXCLUSIVE: Final = "The queue is exclusive to another connection."
+_AUTO_DELETE: Final = "RabbitMQ would auto-delete the queue after a scan."
+_EXPIRES: Final = "Scans would keep the queue from expiring."
+_FEDERATED: Final = "A scan could pull messages from the queue’s federation upstream."
+# These reasons not to scan a queue also rule out collecting it.
+UNCOLLECTABLE_REASONS: Final = frozenset(
+    {_WRONG_TYPE, _EXCLUSIVE, _AUTO_DELETE, _EXPIRES, _FEDERATED, CONSUMERS.reason}
+)
 
 
 def raises_delivery_counts(info: QueueInfo) -> bool:
@@ -60,19 +69,19 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
     checks = (
         (
             facts.queue_type not in {"classic", "quorum"},
-            "Only classic and quorum queues are scanned automatically.",
+            _WRONG_TYPE,
             "Dead-letter to a classic or quorum queue.",
         ),
-        (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
-        (record.auto_delete, "RabbitMQ would auto-delete the queue after a scan.", "Declare it without auto-delete."),
+        (facts.exclusive_queue, _EXCLUSIVE, "Declare it as non-exclusive."),
+        (record.auto_delete, _AUTO_DELETE, "Declare it without auto-delete."),
         (
             "x-expires" in record.declared_arguments or "expires" in policy,
-            "Scans would keep the queue from expiring.",
+            _EXPIRES,
             "Remove its expires setting.",
         ),
         (
             "federation-upstream" in policy or "federation-upstream-set" in policy,
-            "A scan could pull messages from the queue’s federation upstream.",
+            _FEDERATED,
             "Exclude the queue from the federation policy.",
         ),
         (

@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from brokers.auto_scans.collected import get_collected_queues
 from brokers.auto_scans.models import AutoScanQueue, AutoScanRule, CollectedQueue, FollowMode
-from brokers.auto_scans.safety import POLICY_REMEDY, Obstacle
+from brokers.auto_scans.safety import POLICY_REMEDY, UNCOLLECTABLE_REASONS, Obstacle
 from brokers.registry.models import Broker
 
 PAUSED: Final = Obstacle("Polling is paused for this broker.", "Resume polling.")
@@ -49,7 +49,8 @@ def describe_covered_queue(
 ) -> AutoScanStatus:
     obstacle = PAUSED if broker.paused else Obstacle(row.reason, row.remedy)
     is_collected = isinstance(row, CollectedQueue)
-    unconfirmed_rule = None if is_collected else find_collecting_rule(rules, row.vhost, row.queue)
+    can_confirm = not is_collected and row.reason not in UNCOLLECTABLE_REASONS
+    unconfirmed_rule = find_collecting_rule(rules, row.vhost, row.queue) if can_confirm else None
     if isinstance(row, AutoScanQueue) and not row.has_qualified and not obstacle.reason:
         return AutoScanStatus("pending", unconfirmed_rule=unconfirmed_rule)
     return AutoScanStatus("blocked" if obstacle.reason else "enabled", *obstacle, is_collected, unconfirmed_rule)

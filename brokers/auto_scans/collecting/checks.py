@@ -47,6 +47,9 @@ REPLAYING: Final = Obstacle("A job is using the queue.", "Collecting resumes whe
 MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.")
 NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES)
 FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} The worker’s log has the error.")
+UNREACHABLE: Final = Obstacle(
+    "Warren can’t reach the broker’s management API or its AMQP port.", f"Collecting needs both. {_RETRIES}"
+)
 LEFTOVER_POLICY: Final = Obstacle("Warren could not remove a peek’s temporary policy.", _RETRIES)
 NOT_DEAD_LETTERS: Final = Obstacle(
     "Warren doesn’t treat this as a dead-letter queue.", "If it is one, mark it as a dead-letter queue."

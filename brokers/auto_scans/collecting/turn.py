@@ -26,6 +26,7 @@ from brokers.rabbitmq.errors import (
     ForbiddenError,
     NotFoundError,
     NoVhostPermissionsError,
+    ServerSideError,
     UnreachableError,
 )
 
@@ -87,6 +88,8 @@ def take_turn(session: Session, row: CollectedQueue, seconds: float) -> TurnResu
 def _explain_broker_error(error: BrokerError) -> safety.Obstacle:
     if isinstance(error, (ForbiddenError, NoVhostPermissionsError)):
         return safety.FORBIDDEN
+    if isinstance(error, (UnreachableError, ServerSideError)):
+        return checks.UNREACHABLE
     return checks.MISSING if isinstance(error, NotFoundError) else checks.FAILED
 
 

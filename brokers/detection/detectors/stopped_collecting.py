@@ -18,6 +18,7 @@ _PASSING = {
     checks.REPLAYING.reason,
     checks.CONSUMERS.reason,
     checks.FAILED.reason,
+    checks.UNREACHABLE.reason,
     checks.NOT_RUNNING.reason,
     checks.LEFTOVER_POLICY.reason,
     checks.ROUTE_CHANGED.reason,

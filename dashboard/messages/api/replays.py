@@ -94,7 +94,8 @@ def start_replay(
 
     The response is 409 in these cases:
 
-    - The queue already has a replay in progress. The response identifies that replay.
+    - The queue already has a replay in progress. The response identifies that replay. Different replays from its
+      archive can run at the same time.
     - The target queue would drop messages to make room. To accept this, do a dry run that shows the warning, and send
       its token as `confirmation`.
     """

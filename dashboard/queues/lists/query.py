@@ -21,10 +21,12 @@ class QueuesQuery(ListQuery):
         f"The name of the owning team, or `{NO_TEAM}` for queues without an owner.", "Any owner"
     )
     backlog: bool = declare_boolean_filter(
-        "Only queues with ready messages.",
-        "With or without a backlog",
-        QuickFilter(True, "With messages", "Show all queues that have ready messages."),
-        api="has_backlog",
+        "Only queues with ready messages.", "With or without a backlog", api="has_backlog"
+    )
+    has_messages: bool = declare_boolean_filter(
+        "Only queues with ready or collected messages.",
+        "With or without messages",
+        QuickFilter(True, "With messages", "Show all queues that have ready or collected messages."),
     )
     no_consumers: bool = declare_boolean_filter("Only queues without consumers.", "With or without consumers")
     lacks_consumer: bool = declare_boolean_filter(

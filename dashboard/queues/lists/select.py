@@ -66,6 +66,7 @@ def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
     alone = rows.get_metric("consumers") == 0
     return {
         "backlog": backlog,
+        "has_messages": backlog | (rows.get_metric("collected") > 0),
         "no_consumers": alone,
         "lacks_consumer": backlog & alone & ~messages & ~rows.get_boolean_column("waits"),
         "dlq": messages,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 import time
 from contextlib import contextmanager
 
@@ -300,3 +301,14 @@ def test_a_cluster_that_was_added_twice_is_collected_once(site):
     site.broker.refresh_from_db()
     with pytest.raises(ActionRefusedError, match="already collects this queue on shop"):
         confirm_collecting(site.broker, site.vhost, QUEUE)
+
+
+def test_status_names_an_unreachable_management_api(site):
+    site.declare(QUEUE, 1)
+    confirm_collecting(site.broker, site.vhost, QUEUE)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        site.broker.management_url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        site.broker.save(update_fields=["management_url"])
+        collect_now(site.broker)
+    assert "can’t reach the broker’s management API" in get_reason()

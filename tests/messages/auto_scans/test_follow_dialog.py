@@ -81,6 +81,7 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
     form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost)
     site.declare("later.dlq", 2)
+    site.declare("expiring.dlq", 1, **{"x-expires": 600_000})
     site.poll()
     dialog.press("Start collecting", mode="collect")
     collect_now(site.broker)

@@ -165,3 +165,17 @@ def test_purge_is_still_reported_but_emptying_the_archive_is_not(is_purged: bool
     record = DetectorRecord.objects.get(detector="disappearances")
     assert len(load_findings(site.broker.pk, record.detector, record.revision)) == is_purged
     assert ("deep", "parked", "ended") in site.list_reports()
+
+
+def test_removing_the_oldest_message_does_not_restart_the_age() -> None:
+    load = Workload()
+    site = Site(load, "parked", now_ms() - SECONDS * 1000)
+    site.start_collecting()
+    site.archive(1, second=-7200)
+    timestamp = b"\x00\x40" + (site.start_ms // 1000 - 3600).to_bytes(8)
+    insert_messages(site.broker, "v", "parked", [Delivery(0, False, b"", b"", timestamp, b"y")], "")
+    for second, columns in iter_polls(load, 40):
+        if second == 20:
+            erase_messages(ArchivedMessage.objects.filter(archived_ms__lt=site.start_ms), None)
+        site.poll(second, columns, backlog=0)
+    assert 3620 < site.get("collected_age") < 3650

@@ -83,6 +83,8 @@ def test_pages_count_collected_messages(site: Site) -> None:
     assert "Dead letters 7" in site.open("queue", name="work").text
     assert "7 messages collected in Warren" in site.open("queue").text
     assert "Has dead letters" in site.open("broker_queues").text
+    for name, count in (("has_messages", 1), ("has_backlog", 0)):
+        assert len(site.client.get(f"/api/v1/brokers/{site.broker.pk}/queues?{name}=true").json()["items"]) == count
     for operation in ("queue.purge", "queue.delete"):
         assert "Warren keeps the 7 messages that it collected" in site.open("operation", operation).text
 

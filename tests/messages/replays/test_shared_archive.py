@@ -12,6 +12,7 @@ from brokers.messages.models import Scan
 from brokers.messages.replay.archive_source import ArchiveSource
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.scans.store import get_scan_id
 from tests.messages.replays.dialogs import open_replay_dialog
 from tests.messages.replays.test_undo import admin, api, discard, open_job
 from tests.support.builders import make_broker
@@ -68,7 +69,7 @@ def test_nothing_waits_for_a_paced_replay(watched_broker, vhost, shop, api, admi
     archive(watched_broker, shop, bodies)
     index_archives()
     request = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "q": "amber", "rate": 1}
-    request["scan_id"] = Scan.objects.get().pk
+    request |= {"inbox": True, "scan_id": get_scan_id(Scan.objects.get())}
     paced = Job.objects.get(pk=api.call("POST", "/replays", request).json()["id"])
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(run_in_thread, paced)

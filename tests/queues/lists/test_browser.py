@@ -102,7 +102,7 @@ def test_list_can_be_sorted_and_filtered_by_clicking(
     expect(page.locator(".chip[aria-current]")).to_contain_text("With messages")
     # Typing keeps the selected sort order and quick filter.
     page.locator("#queues-name").press_sequentially("a", delay=20)
-    expect(page).to_have_url(re.compile(r"vhost=[^&]+&name=a&backlog=1&sort=ready"))
+    expect(page).to_have_url(re.compile(r"vhost=[^&]+&name=a&has_messages=1&sort=ready"))
     expect(page.locator(NAMES)).to_have_text(["beta", "gamma", "delta"])
 
 

@@ -70,7 +70,15 @@ def test_filters_select_the_matching_queues(params: QueuesQuery, found: set[str]
 
 def test_filter_counts_reflect_the_other_active_filters() -> None:
     counts = filter_and_sort_queues(ROWS, QueuesQuery(vhost="mail", backlog=True)).counts
-    assert counts == {"all": 4, "backlog": 1, "no_consumers": 3, "lacks_consumer": 1, "dlq": 1, "named": 1}
+    assert counts == {
+        "all": 4,
+        "backlog": 1,
+        "has_messages": 1,
+        "no_consumers": 3,
+        "lacks_consumer": 1,
+        "dlq": 1,
+        "named": 1,
+    }
 
 
 def test_default_sort_is_by_severity_then_backlog() -> None:

@@ -31,7 +31,18 @@ VALUES = st.one_of(
     st.sampled_from(["true", "false", "", "0", "-1", "1e308", "NaN", "queue", "broker", "desc", "ready", "(", "/"]),
 )
 KEYS = (
-    *("vhost", "name", "regex", "type", "state", "has_backlog", "no_consumers", "lacks_consumer", "dlq"),
+    *(
+        "vhost",
+        "name",
+        "regex",
+        "type",
+        "state",
+        "has_backlog",
+        "has_messages",
+        "no_consumers",
+        "lacks_consumer",
+        "dlq",
+    ),
     *("sort", "order", "page"),
 )
 SERIES_KEYS = ("kind", "vhost", "name", "metrics", "from", "to", "step")
