@@ -309,6 +309,7 @@ def test_status_names_an_unreachable_management_api(site):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         site.broker.management_url = f"http://127.0.0.1:{closed.getsockname()[1]}"
-        site.broker.save(update_fields=["management_url"])
+        site.broker.revision += 1
+        site.broker.save(update_fields=["management_url", "revision"])
         collect_now(site.broker)
     assert "can’t reach the broker’s management API" in get_reason()

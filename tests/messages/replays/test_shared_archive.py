@@ -77,7 +77,7 @@ def test_nothing_waits_for_a_paced_replay(watched_broker, vhost, shop, api, admi
         assert api.status("/replays", "POST", request) == 409
         peeking.peek_queue(watched_broker, vhost, "dead", 1)
 
-        dialog = open_replay_dialog(admin, watched_broker, vhost, archived="1", q="blue")
+        dialog = open_replay_dialog(admin, watched_broker, vhost, archived="1", q="blue", scan=request["scan_id"])
         sent = shop.count("work")
         wait_until(lambda: shop.count("work") > sent + 1, 20, "a change to the archive")
         answer = dialog.submit(do="start")
