@@ -29,6 +29,7 @@ class Transfer:
     is_unfinished: bool = False
     # They are still moving, or have only just arrived.
     is_backlog: bool = False
+    backlog_collected_ms: int | None = None
     # Collecting has emptied the queue since the last poll.
     is_drained: bool = False
     # How many messages an archive job has left to move, and since when the last poll may count those that it moved.
@@ -60,6 +61,7 @@ def load_transfers(brokers: dict[int, VisibleBrokerState]) -> dict[tuple[int, st
             is_running=broker.has_fresh_data and not row.reason,
             is_unfinished=row.backlog_collected_ms is None,
             is_backlog=now_ms - (row.backlog_collected_ms or now_ms) < _INDEXED_MS,
+            backlog_collected_ms=row.backlog_collected_ms,
             is_drained=row.drained_ms >= (broker.at_ms or now_ms),
             error=row.reason,
         )

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 from brokers import clock
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.archive.space import count_messages_by_queue
-from brokers.messages.models import ArchivedMessage, Scan
+from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
@@ -91,8 +91,17 @@ class QueueCoverage:
     @property
     def is_backlog_arriving(self) -> bool:
         """Whether the groups are still incomplete, as opposed to growing with new failures."""
-        is_starting = self.transfer.is_backlog if self.is_archive else self.transfer.is_unfinished
-        return self.is_filling and (is_starting or self.missing > _MAX_ARRIVING)
+        return self.is_filling and (self.missing > _MAX_ARRIVING or self._lacks_first_backlog())
+
+    def _lacks_first_backlog(self) -> bool:
+        transfer = self.transfer
+        if not self.is_archive:
+            return transfer.is_unfinished
+        if not transfer.is_backlog or transfer.backlog_collected_ms is None:
+            return transfer.is_backlog
+        # Messages are indexed in the order of their arrival.
+        rows = ArchivedMessage.objects.filter(broker=self.broker.id, vhost=self.vhost, queue=self.name)
+        return self.scanned < rows.filter(place=Place.HERE, archived_ms__lte=transfer.backlog_collected_ms).count()
 
     @property
     def reason(self) -> str:

@@ -102,13 +102,15 @@ class _Step:
         editor.finish_blocks()
         totals = GroupTotals(editor, self._reader)
         count = sum(block.count for block in self._manifest.blocks)
+        # Growth leaves out the failures from before collecting began.
+        began_ms = get_collected_queues().filter(**self._place).values_list("confirmed_ms", flat=True).first()
         with transaction.atomic():
             editor.commit(
                 version=version,
                 count=count,
                 depth=count,
                 limit_reason=limit_reason,
-                previous_ms=editor.revision - GROWTH_MS,
+                previous_ms=max(editor.revision - GROWTH_MS, began_ms or 0),
             )
             scan.refresh_from_db()
             totals.save({arrival.replay_token for found in analyzer.arrivals.values() for arrival in found} - {""})
