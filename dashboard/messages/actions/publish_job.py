@@ -40,6 +40,7 @@ def start_publish_job(actor: Actor, target: PublishTarget, file: IO[bytes], max_
     params: dict[str, Any] = {
         "vhost": target.vhost,
         "exchange": target.exchange,
+        "key": target.key,
         "whole": actor.rights.can_see_whole_broker(target.broker.pk),
         "total": 0,
         "parts": 0,

@@ -132,8 +132,17 @@ def _describe_job(job: Job) -> dict[str, Any]:
         "outcome": outcome,
         "sent": sent,
         "summary": f"Published and routed {share}{format_message_count(outcome.total)}.",
-        "facts": [(label, f"{count:,}") for label, count in counts.items() if count],
+        "is_stopped": job.state == JobState.CANCELLED and sent < outcome.total,
+        "facts": _describe_target(job) + [(label, f"{count:,}") for label, count in counts.items() if count],
     }
+
+
+def _describe_target(job: Job) -> list[tuple[str, str]]:
+    exchange = job.params["exchange"]
+    key = job.params.get("key")
+    if key and not exchange:
+        return [("Queue", key)]
+    return [("Exchange", exchange or "(default)"), ("Routing key", key or "Each message’s own key")]
 
 
 urlpatterns: list[URLPattern] = [

@@ -173,6 +173,9 @@ def test_stopped_job_names_the_first_unsent_line(dialog, empty, monkeypatch, dja
     assert 100 <= arrived < 2000
     assert AuditEntry.objects.get(action="letters.stop_publish").outcome == "done"
     assert f"Line {arrived + 1:,}: This message and all later" in dialog.client.get(url).text
+    page = dialog.client.get(url)
+    assert "Publishing was stopped." in page.text
+    assert ("Queue", "work") in page.context["facts"]
     assert not UploadPart.objects.exists()
 
 
