@@ -118,7 +118,9 @@ class ReplayForm(Form):
 
     @property
     def uses_more_options(self) -> bool:
-        return any(self[name].value() for name in _MORE_OPTIONS)
+        # "Replay again" inherits this option, which every replay of a group sets.
+        inherited = "often" if self.data.get("undo_of") else ""
+        return any(self[name].value() for name in _MORE_OPTIONS if name != inherited)
 
     @property
     def header_choices(self) -> dict[str, str]:

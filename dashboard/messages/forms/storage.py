@@ -42,7 +42,7 @@ class StorageForm(Form):
     )
     is_undo_enabled = Checkbox(
         "Keep undo copies",
-        "Stores the messages that a replay or deletion removes for 7 days, including their bodies. "
+        "Keeps replayed and deleted messages for 7 days, including their bodies. "
         "If you disable this, existing copies stay until they expire.",
     )
     undo_limit_bytes = _SizeLimit("Undo size limit", "If the copies won't fit, you are warned before the job starts.")

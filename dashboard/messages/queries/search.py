@@ -166,8 +166,12 @@ def _describe_step(step: Step, failure: str, archive_id: int | None, before: str
         kind = "failed_again" if step.replay_token else "failed"
         yield StoryEvent(kind, step.failed_s * 1000 or None, text=failure, url=url)
     if archive_id and before != RemovalKind.ARCHIVED:
-        for at_ms, by_whom in ArchivedMessage.objects.filter(pk=archive_id).values_list("archived_ms", "archived_by"):
-            yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
+        rows = ArchivedMessage.objects.filter(pk=archive_id)
+        for at_ms, by_whom, job_id in rows.values_list("archived_ms", "archived_by", "job"):
+            if job_id and replays.filter(pk=job_id, params__target__is_put_back=True, params__target__kind="inbox"):
+                yield StoryEvent(RemovalKind.PUT_BACK, at_ms, by_whom, job_id=job_id)
+            else:
+                yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
     if removal := step.removal:
         text = _GONE if removal.kind is RemovalKind.GONE else ""
         if removal.kind is RemovalKind.REPLAYED and (job := replays.filter(pk=removal.job_id or 0).first()):

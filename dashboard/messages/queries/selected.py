@@ -42,6 +42,9 @@ class ScanSelection:
     selected: SelectedMessages
     title: str
     back_url: str
+    # These distinguish groups that have the same title.
+    source_queue: str = ""
+    message_type: str = ""
 
     @property
     def filters(self) -> list[tuple[str, str]]:
@@ -50,6 +53,8 @@ class ScanSelection:
         listed = [f"{variant.count:,} × {variant.text}" for variant in variants]
         filters = {
             "Failure group": self.title,
+            "Failed in": self.source_queue,
+            "Message type": self.message_type,
             "Filter": selection.field and f"{selection.field} = {describe_values(selection.values)}",
             "Containing": selection.text,
             "Search": selection.query,
@@ -131,7 +136,8 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
     if group is None:
         return ScanSelection(scan, selection, selected, "", get_scan_url(scan))
     back_url = get_failure_group_url(broker.pk, vhost, queue, selection.groups[0], is_archive=scan.is_archive)
-    return ScanSelection(scan, selection, selected, load_summary(scan, group).title, back_url)
+    summary = load_summary(scan, group)
+    return ScanSelection(scan, selection, selected, summary.title, back_url, summary.source_queue, summary.message_type)
 
 
 def get_scan_url(scan: Scan) -> str:

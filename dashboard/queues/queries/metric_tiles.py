@@ -144,6 +144,8 @@ def _describe_how_lag_was_measured(source: float) -> str:
 def _describe_backlog_trend(now: Mapping[str, float]) -> str:
     if now["growth"] >= 1 and now["ready"] > 0:
         return f"Growing by {formats.format_count(now['growth'])}/min"
+    if not math.isnan(now["collected"]):
+        return "In RabbitMQ"
     return f"Empty in {formats.format_drain_time(now['drain_time'])}" if 0 < now["drain_time"] < math.inf else ""
 
 

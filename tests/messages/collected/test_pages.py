@@ -16,6 +16,7 @@ from brokers.auto_scans.models import CollectedQueue
 from brokers.auto_scans.poll_metrics import add_collected_metrics
 from brokers.clock import now_ms
 from brokers.messages.archiving import archive_messages
+from brokers.messages.models import Scan
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
@@ -31,7 +32,7 @@ from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
 from tests.support.messages import Shop, register_test_broker
 from tests.support.pages import Page, signed_in
-from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 
@@ -113,7 +114,9 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     assert "7 messages in 2 groups" in overview.text
     assert "not scanned" not in overview.text
     assert "Archived from" in site.open("replay_selection").text
-    site.open("broker_message_search", q="ORD-3").follow("Replay group…").press("Replay 5 messages")
+    dialog = site.open("broker_message_search", q="ORD-3").follow("Replay group…")
+    assert "Failed in work" in dialog.text
+    dialog.press("Replay 5 messages")
     run_replay_job()
     assert site.shop.count("work") == 5
 
@@ -174,6 +177,27 @@ def test_group_is_not_replayed_from_search_while_its_backlog_arrives(site: Site)
     assert "4 messages were not searched" in page.text
     assert "3 messages so far" in page.text
     assert "Replay group…" not in page.links
+
+
+@pytest.mark.parametrize("is_backlog", [True, False])
+def test_only_an_unindexed_backlog_delays_a_replay(site: Site, monkeypatch, is_backlog: bool) -> None:
+    archive_messages(site.broker, site.shop.vhost, "dead", 6, "Warren")
+    before_ms = now_ms()
+    index_archives()
+    archive_messages(site.broker, site.shop.vhost, "dead", 1, "Warren")
+    mark_collected(site.broker, site.shop.vhost, "dead", backlog_collected_ms=now_ms() if is_backlog else before_ms)
+    site.poll()
+    monkeypatch.setattr("dashboard.messages.queries.visible_scans._WAIT_S", -1)
+    page = site.open("broker_message_search", q="ORD-1")
+    assert "1 message was not searched" in page.text
+    assert ("Replay group…" in page.links) is not is_backlog
+
+
+def test_growth_is_not_dated_before_collecting_began(site: Site) -> None:
+    row = mark_collected(site.broker, site.shop.vhost, "dead", confirmed_ms=now_ms())
+    archive_messages(site.broker, site.shop.vhost, "dead", 7, "Warren")
+    index_archives()
+    assert Scan.objects.get().previous_ms == row.confirmed_ms
 
 
 def test_assistant_lists_and_replays_collected_groups(site: Site) -> None:

@@ -99,6 +99,9 @@ def test_replay_again_sends_once_and_erase_covers_the_follow_up(watched_broker, 
     erase = open_job(admin, first).follow("Erase now…")
     assert "Up to 4 messages" in erase.text
     erase.press(f"Erase the copies of job {first.pk}", typed="dead")
+    erased = open_job(admin, first)
+    assert "The copies were erased." in erased.text
+    assert "Erase now…" not in erased.links
     assert not ArchiveSegment.objects.exists()
     scan.refresh_from_db()
     assert [one.raw.body for one in iter_messages(scan, load_index(scan), [0, 1, 2])] == [b""] * 3
@@ -153,6 +156,8 @@ def test_archive_deletion_is_undone_without_the_broker(offline, api):
     assert api.status(f"{path}/put-back", "POST") == 409
     restored = [read_content(row) for row in archiving.get_archived_messages(offline, "/", "dead")]
     assert restored == [RawMessage(b"orders", b"key", b"\x10\x00\x02", body) for body in BODIES]
+    found = api.get("/messages/search?q=key")["items"]
+    assert [(one["state"], one["story"][-1]["kind"]) for one in found] == [("archived", "put_back")] * 3
 
 
 def test_deletion_can_skip_the_copies(offline, admin):

@@ -11,8 +11,9 @@ from brokers.jobs.models import Job
 from brokers.messages.replay.spec import HOLD_NONE, parse_replay_spec
 from brokers.messages.undo.availability import UndoOffer
 from brokers.messages.undo.copies import summarize_undo_copies
-from brokers.messages.undo.erasure import list_follow_up_jobs
+from brokers.messages.undo.erasure import count_copies, list_follow_up_jobs
 from brokers.text import formats
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replays.visible_replays import Replay, load_replays
 
@@ -31,6 +32,7 @@ class UndoCard:
     follow_ups: list[Replay]
     replay_url: str
     may_erase: bool
+    is_erased: bool
 
 
 def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | None:
@@ -49,13 +51,21 @@ def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard
     copies = summarize_undo_copies(job.pk)
     if not copies.count and not any(map(replay.get_message_count, ("sent", "deleted", "in_doubt", "safety_copies"))):
         return None
+    follow_up_ids = [other.pk for other in list_follow_up_jobs(job)]
+    is_erased = _was_erased(job) and not count_copies([job.pk, *follow_up_ids]).total
     return UndoCard(
         copies.count,
         formats.to_datetime(copies.expires_ms, zone) if copies.expires_ms else None,
-        load_replays(rights, [other.pk for other in list_follow_up_jobs(job)]),
+        load_replays(rights, follow_up_ids),
         reverse("pages:replay_selection", args=[job.broker_id], query=_build_replay_params(replay)),
-        rights.has_permission(Permission.PURGE, job.broker_id, replay.spec.vhost),
+        not is_erased and rights.has_permission(Permission.PURGE, job.broker_id, replay.spec.vhost),
+        is_erased,
     )
+
+
+def _was_erased(job: Job) -> bool:
+    erasures = AuditEntry.objects.filter(action="letters.erase", outcome="done")
+    return erasures.filter(intent__job=job.pk, intent__job_created_ms=job.created_ms).exists()
 
 
 def describe_duplicate_risk(job: Job) -> str:

@@ -132,7 +132,8 @@ def build_count_tiles(progress: ReplayProgress, came_back: int, target: Target) 
     held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
     word = "Put back" if target.is_put_back else {"inbox": "Archived", "nowhere": "Deleted"}.get(target.kind, "Sent")
     if not target.requires_publishing:
-        removed = Tile("page.confirmed", word, "ok", "ok", "removed from the source")
+        detail = "returned to the archive" if target.is_put_back else "removed from the source"
+        removed = Tile("page.confirmed", word, "ok", "ok", detail)
         in_doubt = _build_tile_colored_if_nonzero(
             "page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.uncertain_delivery_count
         )
