@@ -41,7 +41,7 @@ def list_policies(site):
 @pytest.mark.gate
 def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
     dialog = open_dialog(site, admin, mode="collect")
-    for text in "3 messages", "only copy", "encryption key", "will read 0", "until you replay or delete it":
+    for text in "3 in RabbitMQ", "only copy", "encryption key", "will read 0", "until you replay or delete it":
         assert text in dialog.text
     assert not list_policies(site)
     assert f"Collecting {QUEUE}." in dialog.press("Start collecting").text

@@ -114,11 +114,16 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     assert "7 messages in 2 groups" in overview.text
     assert "not scanned" not in overview.text
     assert "Archived from" in site.open("replay_selection").text
-    dialog = site.open("broker_message_search", q="ORD-3").follow("Replay group…")
-    assert "Failed in work" in dialog.text
-    dialog.press("Replay 5 messages")
+    site.open("broker_message_search", q="ORD-3").follow("Replay group…").press("Replay 5 messages")
     run_replay_job()
     assert site.shop.count("work") == 5
+
+
+def test_dialog_says_where_the_group_failed(site: Site) -> None:
+    site.shop.take("dead")
+    site.shop.dead_letter([b"ORD-9"])
+    site.collect()
+    assert "Failed in work" in site.open("broker_message_search", q="ORD-9").follow("Replay group…").text
 
 
 def test_viewer_sees_only_the_count(site: Site) -> None:
