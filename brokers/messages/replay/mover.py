@@ -284,7 +284,8 @@ class MessageMover:
         for batch in done:
             self._remove_or_keep_source_messages(batch)
         if coming:
-            self._throttle.limiter.record_sent(self.flight.publish(following))
+            removed = following.outcomes.count(MessageOutcome.DELETED)
+            self._throttle.limiter.record_sent(self.flight.publish(following) + removed)
             # Flush now, so that the batch is confirmed while the next one is prepared.
             wait_for_io(self._connections, 0)
         self._saved()
