@@ -205,7 +205,7 @@ def test_growing_dead_letter_queue_is_a_warning() -> None:
         "orders.dead",
         "Dead-letter queue growing",
     )
-    assert need.detail == "21 new messages in the last 11 min."
+    assert need.detail == "Grew by 21 messages in the last 11 min."
     assert need.object_url == f"/brokers/{broker.pk}/dead-letters/queue?vhost=mine&name=orders.dead"
 
 

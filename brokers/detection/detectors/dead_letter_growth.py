@@ -61,7 +61,7 @@ def _iter_findings(
         latest = get_value_with_collected(snapshot, Kind.QUEUE, slot, "growth")
         yield msgspec.structs.replace(
             finding,
-            detail=f"{format_quantity(count, 'new message')} in the last {span}{origin}.",
+            detail=f"Grew by {format_quantity(count, 'message')} in the last {span}{origin}.",
             messages=round(count),
             level=float(latest if severity is Severity.WARNING and latest > average else average),
             source_queue=names[0] if len(names) == 1 else "",
