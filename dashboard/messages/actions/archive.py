@@ -9,7 +9,7 @@ from django.db.models import Count, Q, QuerySet, Sum
 from brokers.large_tables import match_unindexed
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
 from brokers.messages.undo.availability import UndoOffer, check_undo, has_undo_space
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_message_count
@@ -33,6 +33,8 @@ class ArchiveSelection:
     ids: tuple[int, ...] | None = None
     notes: tuple[str, ...] = ()
     is_copies: bool = False
+    # Lets the job's page name the failure groups.
+    from_scan: ScanSelectionReference | None = None
 
     def find_messages(self, broker: Broker) -> QuerySet[ArchivedMessage]:
         """Return the matching messages, oldest first."""
@@ -103,6 +105,7 @@ def _delete_with_undo(actor: Actor, broker: Broker, selection: ArchiveSelection,
         selection.vhost,
         selection.queue,
         target=Target("nowhere"),
+        select=MessageSelection(from_scan=selection.from_scan),
         first=len(ids),
         from_archive=True,
         has_archive_ids=True,

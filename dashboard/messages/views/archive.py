@@ -40,6 +40,7 @@ from dashboard.messages.actions import archive
 from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.actions.scan_selections import build_reference
 from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
 from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.replays.undo import build_undo_notice
@@ -124,7 +125,9 @@ def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission)
             return render_action_error(request, verb, "These messages are no longer in the archive.", back_url)
         ids = tuple(found.selected.index.records["origin"][found.selected.rows].tolist())
         notes = tuple(f"{label}: {value}" for label, value in found.filters)
-        listed = archive.ArchiveSelection(vhost, found.scan.queue, ids, notes)
+        listed = archive.ArchiveSelection(
+            vhost, found.scan.queue, ids, notes, from_scan=build_reference(found.selected)
+        )
         if permission is Permission.PURGE:
             return confirm_and_delete(request, broker, listed, found.back_url)
         return _put_messages_back(request, found, listed)

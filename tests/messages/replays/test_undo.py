@@ -9,7 +9,7 @@ from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.space import count_messages_by_queue, update_settings
 from brokers.messages.archive_notes import ArchiveNote, Doubt
-from brokers.messages.models import ArchiveSegment
+from brokers.messages.models import ArchiveSegment, FailureGroup
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.queues import count_removed_messages
@@ -158,6 +158,17 @@ def test_archive_deletion_is_undone_without_the_broker(offline, api):
     assert restored == [RawMessage(b"orders", b"key", b"\x10\x00\x02", body) for body in BODIES]
     found = api.get("/messages/search?q=key")["items"]
     assert [(one["state"], one["story"][-1]["kind"]) for one in found] == [("archived", "put_back")] * 3
+
+
+def test_archive_deletion_names_its_group(offline, admin):
+    dialog = Page.open(admin, f"/brokers/{offline.pk}/archive", vhost="/", name="dead").follow("Delete 3…")
+    dialog.press("Delete archived messages", typed="dead")
+    title = FailureGroup.objects.get().title
+    job = Job.objects.get()
+    assert job.counts["deleted"] == 3
+    assert title
+    assert title in open_job(admin, job).text
+    assert "no longer in" not in job.detail
 
 
 def test_deletion_can_skip_the_copies(offline, admin):
