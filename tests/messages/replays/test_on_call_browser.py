@@ -42,6 +42,8 @@ def test_home_page_links_to_the_queue_without_consumers(
     for _ in range(int(FIRST_GRACE_S) + POLLED_MS // 1000):
         if problem.count():
             break
+        # A backlog that was there before Warren, and isn't growing, is only a recommendation.
+        shop.channel.basic_publish("orders", "order.created", b"{}")
         page.wait_for_timeout(1000)
         page.reload()
     problem.get_by_role("link", name="work", exact=True).click()
