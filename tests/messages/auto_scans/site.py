@@ -28,6 +28,16 @@ def build_body(number: int) -> bytes:
     return b'{"order": "%08d", "note": "%s"}' % (number, b"x" * 479)
 
 
+def poll_now(broker_id: int) -> None:
+    for kind, run in (
+        (PollType.METRICS, poll_broker_and_log_errors),
+        (PollType.DEFINITIONS, refresh_definitions),
+    ):
+        PollState.objects.update(next_due_ms=0, definitions_due_ms=0)
+        if claim := claim_poll(broker_id, clock.now_ms(), kind):
+            run(broker_id, claim.token)
+
+
 class Site:
     """A vhost whose dead-letter queues are scanned automatically."""
 
@@ -76,13 +86,7 @@ class Site:
         """Poll until Warren's metrics show all published messages."""
 
         def is_current() -> bool:
-            for kind, run in (
-                (PollType.METRICS, poll_broker_and_log_errors),
-                (PollType.DEFINITIONS, refresh_definitions),
-            ):
-                PollState.objects.update(next_due_ms=0, definitions_due_ms=0)
-                if claim := claim_poll(self.broker.pk, clock.now_ms(), kind):
-                    run(self.broker.pk, claim.token)
+            poll_now(self.broker.pk)
             if (snapshot := get_latest_snapshot(self.broker.pk)) is None:
                 return False
             table = snapshot.table(Kind.QUEUE)

@@ -7,6 +7,7 @@ import pytest
 from brokers.auto_scans.collecting import job as collecting_job
 from brokers.auto_scans.collecting.schedule import start_collecting
 from brokers.auto_scans.models import AutoScanRule
+from brokers.auto_scans.scheduler import start_next_scan
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
 from brokers.messages import peeking
@@ -15,12 +16,15 @@ from brokers.messages.models import ArchiveSettings, RepeatFailure
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch import collecting, failures
 from brokers.messages.replay.watch.repeat_failures import delete_old_failures
+from brokers.messages.scans.store import get_usable_scans
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from dashboard.messages.actions.put_back import start_undo_put_back
+from tests.messages.auto_scans.site import poll_now
 from tests.support.collecting import collect_now, confirm_collecting
 from tests.support.messages import Shop, register_test_broker, replay, run_job_inline
 from tests.support.outcomes import Application, check_result, expire_numbers, repeating, wait_for_headline
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]
 PAGE = {"target": Target("own_queue"), "pause_on_failures": True, "max_backlog": 100, "allow_policy": True}
@@ -49,6 +53,11 @@ class Incident:
         rule = load_rule(self.row, self.vhost, "dead")
         rule.raise_delivery_counts = True
         save_rule(get_startup_actor(), rule, [(self.vhost, "dead")], allow_policy=True)
+
+    def scan_if_due(self):
+        poll_now(self.row.pk)
+        if job := start_next_scan(self.row.pk):
+            assert run_job_inline(job).state != "failed"
 
     def start_collecting(self):
         confirm_collecting(self.row, self.vhost, "dead")
@@ -120,6 +129,19 @@ def test_left_in_queue_healthy_replay(incident, has_rule, bad, headline):
     assert not get_stored_messages().exists()
 
 
+def test_automatic_scans_keep_the_outcome_exact(incident):
+    expire_numbers(incident.shop, 1000)
+    incident.fails = lambda number: number % 50 == 0
+    incident.leave_in_queue()
+    with incident.serve(), repeating(incident.scan_if_due, 2):
+        wait_until(get_usable_scans().exists, 60, "the queue was scanned")
+        job = incident.replay(first=600, rate=60, allow_policy=False)
+        assert job.state == "done", job.detail
+        wait_until(get_usable_scans().filter(scanned_ms__gt=job.ended_ms).exists, 120, "the queue was scanned again")
+        wait_for_headline(job, "12 of 600 failed again")
+    assert len(incident.failed) == 12
+
+
 def test_left_in_queue_replay_pauses_when_the_consumer_breaks(incident):
     expire_numbers(incident.shop, 1500)
     incident.fails = lambda number: number >= 200
@@ -127,6 +149,7 @@ def test_left_in_queue_replay_pauses_when_the_consumer_breaks(incident):
         job = incident.replay(first=1500, rate=60)
         assert (job.state, "are failing" in job.detail) == ("paused", True)
         sent = job.counts["sent"]
+        wait_until(lambda: len(incident.failed) >= sent - 200, 30, "the consumer has handled all messages")
         wait_for_headline(job, f"{sent - 200} of {sent} failed again" if incident.is_countable else "Up to")
     assert 0 < len(incident.failed) == sent - 200 < 500
 
