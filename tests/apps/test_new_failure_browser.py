@@ -57,7 +57,7 @@ def test_new_exception_notifies_the_owner_and_a_replay_resolves_it(
 
         sign_in_page(page, server)
         page.goto(f"{server.url}/brokers/1/problems/{sent['objects'][0]['problem']}")
-        changes = page.locator("#problem-details > section")
+        changes = page.get_by_role("region", name="Summary")
         expect(changes).to_contain_text("shipping 2.15.0")
         assert changes.bounding_box()["width"] > 500
         link = server.url + sent["link"].removeprefix(ORIGIN)
