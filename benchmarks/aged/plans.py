@@ -21,6 +21,7 @@ _EXPECTED = {
     "Summarizes a user's recorded usage, which has a row limit": (r"\.read_activity_per_user_and_vhost:",),
     "An hourly cleanup of a table with a row limit": (r"\.(_prune_history|delete_old_changes|delete_old_usage):",),
     "Rechecks the failure groups that are kept for their history": (r"\.delete_old_scans:",),
+    "A new failure group is compared once with its queue's past groups": (r"\._load_past_groups:",),
     "The API returns an exact total": (r"request /api/v1/(audit|annotations|replays|brokers/1/probe) ",),
     "A filter that matches few events reads further back to fill a page": (r"request /brokers/2/alerts/history ",),
 }

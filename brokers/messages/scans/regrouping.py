@@ -16,17 +16,28 @@ class Regrouping:
     """Finds the stored groups that the messages of a group belonged to."""
 
     def __init__(self, scan: Scan, reader: ContentReader) -> None:
-        groups = FailureGroup.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+        self._groups = FailureGroup.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
         self._reader = reader
-        self._known = set(groups.values_list("key", flat=True))
-        self._with_history = {
-            group.key: group for group in groups.filter(Q(events__isnull=False) | Q(silenced=True)).distinct()
-        }
+        self._listed = set(scan.groups.values_list("group__key", flat=True))
         self._former_keys: dict[str, set[str]] = {}
+        # Most arrivals join a listed group, so the queue's past groups are loaded only when needed.
+        self._has_loaded = False
+        self._known: set[str] = set()
+        self._with_history: dict[str, FailureGroup] = {}
+
+    def _load_past_groups(self) -> None:
+        with_history = self._groups.filter(Q(events__isnull=False) | Q(silenced=True)).distinct()
+        self._known = set(self._groups.values_list("key", flat=True))
+        self._with_history = {group.key: group for group in with_history}
+        self._has_loaded = True
 
     def add_message(self, message: RawMessage, key: str, failed_s: int | None, last_key: str) -> None:
         """Record which group a message was in before it got `key`. `last_key` is empty for a newly stored message."""
-        if not self._with_history or last_key == key or (not last_key and key in self._known):
+        if last_key == key or (not last_key and key in self._listed):
+            return
+        if not self._has_loaded:
+            self._load_past_groups()
+        if not self._with_history or (not last_key and key in self._known):
             return
         for former in {last_key} if last_key else self._reader.read(message).list_former_group_keys():
             group = self._with_history.get(former)

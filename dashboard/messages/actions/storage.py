@@ -89,7 +89,8 @@ def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
     messages = messages.exclude(segment__key__in=list_unreadable_keys())
     if restored_ms := _find_recent_restore_ms():
         messages = messages.filter(archived_ms__gt=restored_ms)
-    for broker_id, vhost, queue in messages.values_list("broker", "vhost", "queue").distinct():
+    # With DISTINCT, SQLite would read all rows in the order of an index.
+    for broker_id, vhost, queue in set(messages.values_list("broker", "vhost", "queue").iterator()):
         # A replay or Put back may be about to send these messages.
         source = build_queue_lock_key(broker_id, vhost, queue)
         if Job.objects.filter(state__in=ACTIVE, source=source, params__inbox=True).exists():

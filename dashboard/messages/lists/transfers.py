@@ -10,6 +10,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.auto_scans.collected import get_collected_queues
 from brokers.jobs.models import Job, JobState
+from brokers.large_tables import Unindexed, match_unindexed
 from brokers.messages.replay.spec import REPLAY
 from dashboard.common.metrics.facts import VisibleBrokerState
 
@@ -42,9 +43,11 @@ class Transfer:
 def load_transfers(brokers: dict[int, VisibleBrokerState]) -> dict[tuple[int, str, str], Transfer]:
     now_ms = clock.now_ms()
     transfers = {}
-    jobs = Job.objects.filter(kind=REPLAY, broker__in=list(brokers), params__target__kind="inbox")
+    jobs = Job.objects.filter(
+        match_unindexed("kind", REPLAY), match_unindexed("broker", *brokers), params__target__kind="inbox"
+    )
     is_recent = Q(state__in=[JobState.QUEUED, JobState.RUNNING]) | Q(ended_ms__gt=now_ms - _INDEXED_MS)
-    for job in jobs.filter(is_recent).order_by("pk"):
+    for job in jobs.filter(is_recent).order_by(Unindexed("pk")):
         broker = brokers[job.broker_id or 0]
         total = job.counts.get("total", job.params.get("first")) or 0
         transfers[broker.id, job.params["vhost"], job.params["queue"]] = Transfer(

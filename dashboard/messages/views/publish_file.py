@@ -18,6 +18,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
 from brokers.jobs.models import LIVE, Job, JobState
+from brokers.large_tables import match_unindexed
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publish import PublishStatus
 from brokers.text_encoding import FileError
@@ -67,7 +68,8 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
             if isinstance(result, Job):
                 return redirect(reverse("pages:publish_job", args=[broker.pk, result.pk], query=request.GET))
             context |= result
-    context["jobs"] = Job.objects.filter(state__in=LIVE, kind=publish_job.KIND, broker=broker, params__vhost=vhost)
+    is_upload = match_unindexed("kind", publish_job.KIND) & match_unindexed("broker", broker.pk)
+    context["jobs"] = Job.objects.filter(is_upload, state__in=LIVE, params__vhost=vhost)
     context["queues"] = list_target_queue_names(broker.pk, vhost)
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
     return render(request, "messages/publish_file.html", context, status=status)
