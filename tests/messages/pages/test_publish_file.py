@@ -132,11 +132,17 @@ def test_invalid_file_or_target_publishes_nothing(dialog, empty):
 
 def test_outcome_counts_rejected_and_unsent_messages(dialog, empty):
     empty.channel.queue_declare("full", durable=True, arguments={"x-max-length": 2, "x-overflow": "reject-publish"})
-    assert dialog.publish(b"{}\n" * 5, queue="full").context["facts"] == [("Routed", "2"), ("Rejected", "3")]
+    response = dialog.publish(b"{}\n" * 5, queue="full")
+    assert response.context["facts"] == [("Queue", "full"), ("Routed", "2"), ("Rejected", "3")]
     assert empty.count("full") == 2
     empty.channel.exchange_declare("inner", internal=True)
     response = dialog.publish(b"{}\n" * 15, to="exchange", exchange="inner")
-    assert response.context["facts"] == [("Rejected", "10"), ("Not sent", "5")]
+    assert response.context["facts"] == [
+        ("Exchange", "inner"),
+        ("Routing key", "Each message’s own key"),
+        ("Rejected", "10"),
+        ("Not sent", "5"),
+    ]
     assert "Line 11: This message and all later ones were not sent." in response.text
 
 
