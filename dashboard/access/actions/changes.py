@@ -2,11 +2,29 @@
 
 from __future__ import annotations
 
+from typing import Any, Final
+
 from django.db import transaction
 
 from brokers.access.models import Plan, PlanStep, StepOutcome
+from brokers.access.plans.plan_storage import load_planned_change
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import AuditedAction
 from dashboard.accounts.models import AuditEntry
+from dashboard.common.permission_changes import describe_change
+
+# The maximum number of changes listed in the audit log entry. The plan keeps all of them.
+_IN_TRAIL: Final = 500
+
+
+def summarize_plan_for_audit_log(plan: Plan) -> dict[str, Any]:
+    rows = plan.steps.order_by("number")
+    changes = [
+        str(describe_change(step.change, password=step.password)) for step in map(load_planned_change, rows[:_IN_TRAIL])
+    ]
+    total = rows.count()
+    more = {"more": format_count_with_noun(total - _IN_TRAIL, "change")} if total > _IN_TRAIL else {}
+    return {"changes": changes, **more}
 
 
 def audit_applied_steps(entry_id: int, plan: Plan) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from django.db import transaction
 
@@ -16,13 +16,12 @@ from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError
-from brokers.access.plans.plan_storage import create_access_plan, load_planned_change
+from brokers.access.plans.plan_storage import create_access_plan
 from brokers.access.plans.rollback import create_undo_plan as plan_undo
 from brokers.access.records import Key
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
-from dashboard.access.actions.changes import audit_applied_steps
+from dashboard.access.actions.changes import audit_applied_steps, summarize_plan_for_audit_log
 from dashboard.access.actions.confirmation import preview_plan, refuse_if_message_loss_exceeds_limit
 from dashboard.access.queries import permission_cache
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
@@ -31,12 +30,9 @@ from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
-from dashboard.common.permission_changes import describe_change
 
 # Plans that need more API calls than this continue in a background job.
 AT_ONCE: Final = 25
-# The maximum number of changes listed in the audit log entry. The plan keeps all of them.
-_IN_TRAIL: Final = 500
 
 
 @dataclass
@@ -111,7 +107,7 @@ def apply_plan(
             needs=Role.ADMINISTRATOR,
             broker=plan.broker,
             subject=f"plan {plan.pk}",
-            intent=_summarize_plan_for_audit_log(plan),
+            intent=summarize_plan_for_audit_log(plan),
         ) as done:
             with _convert_broker_and_plan_errors():
                 allowance = Allowance(unlimited=True)
@@ -174,13 +170,3 @@ def _convert_broker_and_plan_errors() -> Iterator[None]:
         raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
     except PlanError as error:
         raise ActionRefusedError(str(error)) from error
-
-
-def _summarize_plan_for_audit_log(plan: Plan) -> dict[str, Any]:
-    rows = plan.steps.order_by("number")
-    changes = [
-        str(describe_change(step.change, password=step.password)) for step in map(load_planned_change, rows[:_IN_TRAIL])
-    ]
-    total = rows.count()
-    more = {"more": format_count_with_noun(total - _IN_TRAIL, "change")} if total > _IN_TRAIL else {}
-    return {"changes": changes, **more}
