@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import reduce
+from operator import or_
 
 import numpy as np
 from django.db.models import Q
@@ -31,6 +33,7 @@ from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objec
 FEW, COARSE_MS = 250, 600_000
 # The number of objects and the time span read at once at full resolution.
 AT_ONCE, SPAN_MS = 2_000, 6 * HOUR_MS
+_MOST_PREFIXES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +52,9 @@ class SimulatedAlert:
 
 def load_backtest_objects(scope: RuleScope, broker_id: int, start_ms: int, end_ms: int) -> ObjectIndex:
     """Return the objects in a rule's scope that exist now or existed in the period, indexed only by ID."""
-    # The database narrows the names by the pattern's literal start, and the matcher decides.
-    named = Q(name__startswith=re.split(r"[*?[\0]", scope.object)[0])
+    # The database narrows the names by the patterns' literal starts, and the matcher decides.
+    starts = {re.split(r"[*?[\0]", pattern)[0] for pattern in scope.names.include}
+    named = reduce(or_, (Q(name__startswith=start) for start in starts), Q()) if len(starts) <= _MOST_PREFIXES else Q()
     is_in_scope = build_scope_matcher(scope)
     objects = {
         entry.slot: entry

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Callable, Iterable, Mapping
+from enum import Enum
 from typing import Annotated, Any, Self
 
 from pydantic import (
@@ -22,10 +24,12 @@ from pydantic import (
 from pydantic_core import core_schema
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, Rule
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, OnMissing, Rule
 from brokers.alerts.problems import PROBLEMS
+from brokers.clock import DAY_MS
 from brokers.lag.state import ConsumerState
-from brokers.metrics.registry import get_metric_definition, list_metric_names
+from brokers.metrics.registry import MetricAggregation, get_metric_definition, list_metric_names
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.severity import ALERT_SEVERITIES, Severity
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
@@ -35,6 +39,8 @@ from brokers.usual.read import has_usual_range
 
 STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"
+LONGEST_WINDOW_MS = DAY_MS
+_LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
 
 
 def validate_single_line(text: str) -> str:
@@ -82,6 +88,26 @@ def get_metric_unit(kind: Kind, name: str) -> str:
     return spec.unit if spec else "s"
 
 
+def can_average(kind: Kind, name: str) -> bool:
+    """Return whether a rule on this metric can have a window. Drain time can't, because it may be infinite."""
+    metric = get_metric_definition(kind, name)
+    return metric is not None and metric.unit not in {"flag", "state"} and not name.startswith("drain_time")
+
+
+def can_sum(kind: Kind, name: str) -> bool:
+    metric = get_metric_definition(kind, name)
+    is_additive = metric is not None and metric.over in {MetricAggregation.SUM, MetricAggregation.OF_SUMS}
+    # The sum of a flag counts objects, such as the running nodes.
+    return kind is not Kind.BROKER and ((is_additive and can_average(kind, name)) or name == "running")
+
+
+def move_listed_patterns(data: Any, pattern_field: str) -> Any:
+    """Accept a list in the field that holds one pattern, as if it were in `include`."""
+    if not isinstance(data, dict) or not isinstance(data.get(pattern_field), list) or data.get("include"):
+        return data
+    return data | {pattern_field: "", "include": data[pattern_field]}
+
+
 def _parse_threshold(value: object, info: ValidationInfo) -> object:
     """Parse a threshold in the unit of the rule's metric."""
     # Earlier releases stored numbers of any size. Those get a warning, so that their rules still load.
@@ -112,6 +138,22 @@ def _validate_delay(delay_ms: int) -> int:
     return delay_ms
 
 
+def _stringify_label_values(labels: object) -> object:
+    """Accept `tier: 1` and `page: true`, as Prometheus does."""
+    if not isinstance(labels, dict):
+        return labels
+    return {
+        name: str(value).lower() if isinstance(value, bool | int | float) else value for name, value in labels.items()
+    }
+
+
+def _validate_labels(labels: dict[str, str]) -> dict[str, str]:
+    for name in labels:
+        if not _LABEL_NAME.fullmatch(name):
+            raise ValueError(f"Invalid label name {name[:80]!r}. Use letters, digits and _, and start with a letter.")
+    return {name: value for name, value in sorted(labels.items()) if value}
+
+
 Line = Annotated[str, AfterValidator(validate_single_line)]
 Duration = Annotated[
     int,
@@ -126,6 +168,21 @@ Threshold = Annotated[
 ]
 ChannelNames = Annotated[
     list[Annotated[Line, Field(max_length=200)]], BeforeValidator(_wrap_in_list), Field(max_length=50)
+]
+_Patterns = Annotated[
+    list[Annotated[Line, Field(min_length=1, max_length=NAME_LENGTH)]],
+    BeforeValidator(_wrap_in_list),
+    Field(max_length=1000),
+]
+# The fields of a `NameSelection`, beside the single pattern that earlier releases had.
+Include = Annotated[_Patterns, Field(description="Several names or patterns. Any of them may match.")]
+Exclude = Annotated[_Patterns, Field(description="The names or patterns to leave out.")]
+WorkQueuesOnly = Annotated[bool, Field(description="Skip dead-letter, retry and temporary queues.")]
+Labels = Annotated[
+    dict[str, Annotated[Line, Field(max_length=1000)]],
+    BeforeValidator(_stringify_label_values),
+    AfterValidator(_validate_labels),
+    Field(max_length=50, description="Labels for Alertmanager and webhooks."),
 ]
 EscalateTo = Annotated[
     ChannelNames, Field(description="The channels to notify when a critical alert stays unacknowledged.")
@@ -168,7 +225,12 @@ class RuleDocument(BaseModel):
     broker: Annotated[Line, Field(max_length=200, description="A broker name or pattern. Empty means all.")] = ""
     vhost: Annotated[Line, Field(max_length=NAME_LENGTH, description="A vhost or pattern. Empty means all.")] = ""
     object: Annotated[Line, Field(max_length=NAME_LENGTH, description="A name or pattern. Empty means all.")] = ""
+    include: Include = []
+    exclude: Exclude = []
+    work_queues_only: WorkQueuesOnly = False
     dead_letters: Annotated[bool, Field(description="Dead-letter queues only.")] = False
+    sum: Annotated[bool, Field(description="Compare the sum of the selected objects on each broker.")] = False
+    window: Annotated[Duration, Field(description="Compare the average over this time, like 5m.")] = 0
     # Thresholds are parsed by `measure`, `kind` and `usual`, so those fields come first.
     usual: Annotated[
         bool, Field(description="Treat above, below and clear as multiples of the usual range for this time of week.")
@@ -186,7 +248,17 @@ class RuleDocument(BaseModel):
         Duration, Field(alias="for", description="How long the condition must hold, like 90s, 5m or 2h.")
     ] = 0
     clear: Annotated[Threshold, Field(description="The value at which the alert resolves.")] = None
+    resolve_after: Annotated[
+        Duration | None,
+        Field(description="How long the condition must stay clear. By default, like `for`, but 1 to 2 minutes."),
+    ] = None
+    on_missing: Annotated[
+        OnMissing,
+        BeforeValidator(_normalize_case),
+        Field(description="What happens if an object is gone or has no data."),
+    ] = OnMissing.KEEP
     severity: Annotated[RuleSeverity, BeforeValidator(_normalize_case)] = Severity.WARNING
+    labels: Labels = {}
     notify: Annotated[ChannelNames, Field(description="Channel names. Empty means the fallback channels.")] = []
     notify_owners: Annotated[bool, Field(description="Also notify the team that owns each object.")] = False
     escalate_to: EscalateTo = []
@@ -203,7 +275,7 @@ class RuleDocument(BaseModel):
     @model_validator(mode="wrap")
     @classmethod
     def _note_unclear_values(cls, data: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        rule = validate(data)
+        rule = validate(move_listed_patterns(data, "object"))
         if isinstance(data, dict):
             rule._check_written_values(data)  # noqa: SLF001 - an instance of this class
         return rule
@@ -213,6 +285,10 @@ class RuleDocument(BaseModel):
             self._bare_for = self.for_ // 1000
         warnings = {name: find_decimal_warning(written.get(name), self.threshold_unit) for name in _THRESHOLDS}
         self._decimal_warnings = tuple(f"{name}: {warning}" for name, warning in warnings.items() if warning)
+
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_fields(self.object, self.include, self.exclude, self.work_queues_only)
 
     @property
     def threshold_unit(self) -> str:
@@ -240,6 +316,8 @@ class RuleDocument(BaseModel):
             self._get_usual_range_option_error(),
             self._get_condition_error(),
             self._get_incompatible_options_error(),
+            self._get_window_error(),
+            self._get_sum_error(),
             self._get_notification_options_error(),
         )
 
@@ -273,7 +351,7 @@ class RuleDocument(BaseModel):
             return f"Use 'is' for {STATE_MEASURE}, and 'above' or 'below' for all other metrics."
         definition = get_metric_definition(self.kind, self.measure)
         is_flag = (self.kind, self.measure) in PROBLEMS or (definition is not None and definition.unit == "flag")
-        if is_flag and not self._is_threshold_valid_for_boolean_metric():
+        if is_flag and not self.sum and not self._is_threshold_valid_for_boolean_metric():
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
         if definition is not None and definition.unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
@@ -300,10 +378,38 @@ class RuleDocument(BaseModel):
             return "'clear' requires 'above' or 'below'."
         if self.dead_letters and self.kind is not Kind.QUEUE:
             return "'dead_letters' only applies to queues."
+        if self.work_queues_only and self.kind is not Kind.QUEUE:
+            return "'work_queues_only' only applies to queues."
+        if self.work_queues_only and self.dead_letters:
+            return "A rule can't both skip dead-letter queues and select only those. Choose one of the two."
+        if self.on_missing is not OnMissing.KEEP and self.measure == STALENESS:
+            return "'on_missing' does not apply to staleness, which always has a value."
         if self.vhost and self.kind not in {Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST}:
             return f"'vhost' does not apply to {self.kind}s."
-        if self.object and self.kind is Kind.BROKER:
+        if not self.selection.is_everything and self.kind is Kind.BROKER:
             return "To select brokers, use 'broker' instead of 'object'."
+        return ""
+
+    def _get_window_error(self) -> str:
+        if not self.window:
+            return ""
+        if not can_average(self.kind, self.measure):
+            return f"{self.measure} can't be averaged. Remove the window, and use a duration (for) instead."
+        if self.predict:
+            return "A forecast already uses the last hour's trend. Remove the window or the forecast."
+        if not 10_000 <= self.window <= LONGEST_WINDOW_MS:
+            return "Enter a window between 10 seconds and 1 day, such as 5m."
+        return ""
+
+    def _get_sum_error(self) -> str:
+        if not self.sum:
+            return ""
+        if self.kind is Kind.BROKER:
+            return "A sum is computed for each broker, so it requires queues, exchanges, vhosts or nodes."
+        if not can_sum(self.kind, self.measure):
+            return f"{self.measure} can't be added up. Remove the sum to check each {self.kind}."
+        if self.usual:
+            return "A sum has no usual range. Use a fixed threshold."
         return ""
 
     def _get_notification_options_error(self) -> str:
@@ -315,15 +421,24 @@ class RuleDocument(BaseModel):
 
 
 # Maps document fields to Rule fields if their names differ.
-_NAMES = {"is_": "states", "predict": "predict_ms", "for_": "for_ms", "escalate_after": "escalate_after_ms"}
+_NAMES = {
+    "is_": "states",
+    "predict": "predict_ms",
+    "window": "window_ms",
+    "for_": "for_ms",
+    "resolve_after": "resolve_after_ms",
+    "escalate_after": "escalate_after_ms",
+}
+_COPIED = [name for name in RuleDocument.model_fields if name not in NameSelection().to_fields("object")]
 
 
 def document_to_rule(document: RuleDocument, rule: Rule | None = None) -> Rule:
     """Copy a document's fields to `rule`, or to a new Rule, and return it without saving."""
     row = rule or Rule()
-    for name in RuleDocument.model_fields:
+    for name in _COPIED:
         value = getattr(document, name)
-        setattr(row, _NAMES.get(name, name), str(value) if isinstance(value, Kind | Severity) else value)
+        setattr(row, _NAMES.get(name, name), value.value if isinstance(value, Enum) else value)
+    row.selection = document.selection
     return row
 
 
@@ -333,12 +448,17 @@ def rule_to_document(rule: Rule) -> RuleDocument:
     Validation is skipped, because the rule may refer to a metric that no longer exists.
     """
     fields: dict[str, Any] = {
-        name: _convert_stored_value(name, getattr(rule, _NAMES.get(name, name))) for name in RuleDocument.model_fields
+        name: _convert_stored_value(name, getattr(rule, _NAMES.get(name, name))) for name in _COPIED
     }
-    return RuleDocument.model_construct(**fields)
+    return RuleDocument.model_construct(**fields, **rule.selection.to_fields("object"))
 
 
-_READ: Mapping[str, Callable[[Any], object]] = {"kind": Kind, "severity": Severity, "is_": _sort_states}
+_READ: Mapping[str, Callable[[Any], object]] = {
+    "kind": Kind,
+    "severity": Severity,
+    "is_": _sort_states,
+    "on_missing": OnMissing,
+}
 
 
 def _convert_stored_value(name: str, value: object) -> object:
@@ -347,7 +467,8 @@ def _convert_stored_value(name: str, value: object) -> object:
 
 def dump_rule_document(document: RuleDocument) -> dict[str, Any]:
     """Return the non-default fields as they appear in a rules file."""
-    fields = document.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    normalized = document.model_copy(update=document.selection.to_fields("object"))
+    fields = normalized.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     if len(fields.get("is", ())) == 1:
         fields["is"] = fields["is"][0]
     return fields | {name: _dump_threshold(document, fields[name]) for name in _THRESHOLDS if name in fields}

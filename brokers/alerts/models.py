@@ -13,6 +13,7 @@ from django.db.models import Q
 
 from brokers.problems.faults import parse_failure_group_id
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.severity import ALERT_SEVERITIES, Severity
 
 # AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
@@ -20,7 +21,34 @@ NAME_LENGTH = 1020
 DEFAULT_ESCALATE_AFTER_MS = 900_000
 
 
-class Rule(models.Model):
+class SelectsNames(models.Model):
+    """A model that selects objects by name. Read and write `selection`, not the two columns."""
+
+    object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
+    stored_selection = models.JSONField(null=True, blank=True)
+
+    class Meta:
+        abstract = True
+
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_stored(self.object, self.stored_selection)
+
+    @selection.setter
+    def selection(self, selection: NameSelection) -> None:
+        self.object, self.stored_selection = selection.to_stored(NAME_LENGTH)
+
+
+class OnMissing(models.TextChoices):
+    """What a rule does if an object is gone, or exists but has no value."""
+
+    KEEP = "keep", "Keep the alert’s state"  # a deletion resolves the alert
+    RESOLVE = "resolve", "Resolve the alert"
+    FIRE_IF_GONE = "fire_if_gone", "Fire if it is gone"
+    FIRE = "fire", "Fire if it is gone or has no data"
+
+
+class Rule(SelectsNames):
     """An alert rule, which applies a condition on one metric to all matching objects."""
 
     name = models.CharField(max_length=200, unique=True)
@@ -29,7 +57,6 @@ class Rule(models.Model):
     # Glob patterns, as in grants. Empty matches everything.
     broker = models.CharField(max_length=200, blank=True, default="")
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
-    object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
     # Limits a queue rule to dead-letter queues.
     dead_letters = models.BooleanField(default=False)
     # One of these three is set; `states` are names of brokers.lag.state.ConsumerState.
@@ -40,11 +67,20 @@ class Rule(models.Model):
     predict_ms = models.BigIntegerField(default=0)
     # Whether the thresholds are multiples of the usual range (brokers.usual).
     usual = models.BooleanField(default=False, db_default=False)
+    # Compare the average over this time, or the current value if it is 0.
+    window_ms = models.BigIntegerField(default=0, db_default=0)
+    # Compare the sum of the selected objects on each broker, which then has one alert.
+    sum = models.BooleanField(default=False, db_default=False)
+    on_missing = models.CharField(max_length=20, choices=OnMissing.choices, default="keep", db_default="keep")
     for_ms = models.BigIntegerField(default=0)
+    # How long the condition must stay clear. If null, this follows from `for_ms`.
+    resolve_after_ms = models.BigIntegerField(null=True, blank=True)
     # The value at which the alert resolves. If null, it resolves once the condition no longer holds.
     clear = models.FloatField(null=True, blank=True)
     severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES, default=Severity.WARNING.value)
     note = models.TextField(blank=True, default="")
+    # Sent to Alertmanager and webhooks.
+    labels = models.JSONField(default=dict, blank=True, db_default=models.Value({}, models.JSONField()))
     # Channel names.
     notify = models.JSONField(default=list, blank=True)
     # Also notify the channels of the team that owns each object.
@@ -101,6 +137,8 @@ class Alert(models.Model):
     # The value at the last state change, and the worst value so far.
     value = models.FloatField(null=True)
     peak = models.FloatField(null=True)
+    # `gone` or `no_data` if that is why the condition last held, instead of a value. See `OnMissing`.
+    missing = models.CharField(max_length=10, blank=True, default="", db_default="")
     # Why the alert ended, if not by recovering: `gone`, `rule`, `changed` or `broker`.
     ended_by = models.CharField(max_length=10, blank=True, default="")
     # What happened to the object, if the alert ended because of a deletion or a purge.
@@ -166,7 +204,7 @@ class Watch(models.Model):
     known_ms = models.JSONField(default=dict)
 
 
-class Silence(models.Model):
+class Silence(SelectsNames):
     """Mutes matching alerts for a period. Patterns are globs, and an empty pattern matches everything."""
 
     reason = models.TextField()
@@ -177,7 +215,6 @@ class Silence(models.Model):
     rule = models.ForeignKey(Rule, on_delete=models.CASCADE, null=True, blank=True, related_name="silences")
     broker = models.CharField(max_length=200, blank=True, default="")
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
-    object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
     # Limits the silence to one kind of fault (`brokers.problems.faults`), which `title` describes. Empty for all.
     fault = models.CharField(max_length=100, blank=True, default="", db_default="")
     title = models.TextField(blank=True, default="", db_default="")

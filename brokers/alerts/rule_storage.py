@@ -14,7 +14,7 @@ from brokers.registry.slots import BATCH
 from brokers.units.patterns import escape_glob
 
 # Fields that can change without starting a new revision.
-_ROUTING = {"notify", "notify_owners", "escalate_to", "escalate_after_ms", "mute_recurring"}
+_ROUTING = {"notify", "notify_owners", "escalate_to", "escalate_after_ms", "mute_recurring", "labels"}
 _WORDS = _ROUTING | {"id", "name", "severity", "note", "self_service", "revision", "error", "changed_ms", "changed_by"}
 _FIELDS = tuple(field.attname for field in Rule._meta.concrete_fields if field.attname not in _WORDS)  # noqa: SLF001
 

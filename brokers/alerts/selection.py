@@ -15,19 +15,20 @@ from brokers.alerts.models import Rule
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.streams import is_stream
 from brokers.registry.details import QueueDetail
+from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.metrics import Kind
 
 # The broker itself has no slot in the registry.
 _THE_BROKER: Slots = np.zeros(1, np.uint32)
+_EVERYTHING = NameSelection()
 
 
 @dataclass(frozen=True, slots=True)
 class RuleScope:
     """The filters that select which objects an alert rule applies to.
 
-    `broker`, `vhost` and `object` are glob patterns that match everything if empty. Three flags narrow the selection
-    further:
+    `broker` and `vhost` are glob patterns that match everything if empty. Three flags narrow the selection further:
 
     - `dead_letters`: match only dead-letter queues.
     - `consumed`: skip dead-letter queues.
@@ -37,7 +38,7 @@ class RuleScope:
     kind: Kind
     broker: str = ""
     vhost: str = ""
-    object: str = ""
+    names: NameSelection = _EVERYTHING
     dead_letters: bool = False
     consumed: bool = False
     backlogs: bool = False
@@ -54,9 +55,10 @@ def build_scope(rule: Rule) -> RuleScope:
     - Consumer lag rules skip dead-letter queues, because messages are expected to wait there.
     - Queue depth rules skip streams, because streams keep messages after they are consumed.
     """
-    backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not rule.object
-    consumed = rule.measure == "time_lag" and not (rule.dead_letters or rule.object)
-    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, rule.object, rule.dead_letters, consumed, backlogs)
+    names = rule.selection
+    backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not names.include
+    consumed = rule.measure == "time_lag" and not (rule.dead_letters or names.include or names.work_queues_only)
+    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, names, rule.dead_letters, consumed, backlogs)
 
 
 def find_matching_object_ids(scope: RuleScope, directory: ObjectIndex, *, existing: bool = True) -> Slots:
@@ -76,17 +78,18 @@ def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
     """Return a predicate that checks whether an object is in scope."""
     # For a vhost, the vhost pattern is matched against its name.
     vhosts = re.compile(translate(scope.vhost)).match if scope.vhost else None
-    names = re.compile(translate(scope.object)).match if scope.object else None
+    matches_name = scope.names.build_name_matcher()
 
     def is_in_scope(entry: KnownObject) -> bool:
         vhost = entry.name if scope.kind is Kind.VHOST else entry.vhost
         return (
-            (names is None or names(entry.name) is not None)
+            matches_name(entry.name)
             and (vhosts is None or vhosts(vhost) is not None)
             and (not (scope.dead_letters or scope.consumed) or is_dead_letter_queue(entry) == scope.dead_letters)
             # Dramatiq's delayed tasks are meant to wait.
             and not (scope.consumed and b'"delays_in_worker":true' in entry.detail)
             and not (scope.backlogs and is_stream(entry.detail))
+            and (not scope.names.work_queues_only or is_work_queue(entry.name, entry.detail))
         )
 
     return is_in_scope

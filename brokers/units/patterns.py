@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from fnmatch import translate
 from typing import Final
 
@@ -12,6 +12,8 @@ _GROUP: Final = re.compile(r"\((?:\?:)?([^()]*)\)(?![*+?{])")
 _BRACES: Final = re.compile(r"\{([^{}]*,[^{}]*)\}")
 _TOKEN: Final = re.compile(r"(\\.|\[[^\]]+\]|.)([*+]\??)?", re.DOTALL)
 _MOST_GLOBS: Final = 8
+# A set of characters as `fnmatch` reads it, or a separator. A set may contain a comma.
+_LIST_TOKEN: Final = re.compile(r"\[!?+[^\n][^\]\n]{0,254}\]|[,\n]")
 
 
 def escape_glob(name: str) -> str:
@@ -26,6 +28,18 @@ def unescape_glob(pattern: str) -> str:
     """Convert an escaped glob pattern back to a plain name. Return "" if the pattern has wildcards."""
     parts = re.split(r"\[([*?[]|\s)\]", pattern)
     return "" if any(char in part for part in parts[::2] for char in "*?[") else "".join(parts)
+
+
+def parse_pattern_list(text: str) -> list[str]:
+    """Split the text of a form field at commas and line breaks. `[,]` is a comma in a name."""
+    marked = _LIST_TOKEN.sub(lambda token: {",": "\n", "[,]": ","}.get(token[0], token[0]), text)
+    return [pattern.strip() for pattern in marked.split("\n") if pattern.strip()]
+
+
+def format_pattern_list(patterns: Iterable[str]) -> str:
+    """Return the text for a form field, which `parse_pattern_list` reads as patterns with the same meaning."""
+    escaped = (_LIST_TOKEN.sub(lambda token: {",": "[,]", "\n": "?"}.get(token[0], token[0]), one) for one in patterns)
+    return ", ".join(re.sub(r"\A\s|\s\Z", r"[\g<0>]", pattern) for pattern in escaped)
 
 
 def filter_names(pattern: str, names: Collection[str]) -> Iterator[str]:

@@ -14,6 +14,7 @@ from brokers.alerts.selection import RuleMatchCache, RuleScope, find_matching_ob
 from brokers.clock import now_ms
 from brokers.collect.models import PollState
 from brokers.registry import slots
+from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from brokers.series.metrics import Kind
@@ -251,7 +252,7 @@ def test_rules_notice_added_and_deleted_queues() -> None:
     broker = make_broker()
     declare(broker, ["orders", "mails"])
     directory, held = ObjectIndex(broker.id), RuleMatchCache()
-    wanted = RuleScope(Kind.QUEUE, object="o*")
+    wanted = RuleScope(Kind.QUEUE, names=NameSelection(("o*",)))
     directory.refresh()
     assert held.get_matching_object_ids(wanted, directory).tolist() == [0]
     slots.assign_object_ids(broker, Kind.QUEUE, [ObjectName("shop", "old"), ObjectName("shop", "new")], START)

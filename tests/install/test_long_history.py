@@ -21,6 +21,7 @@ from brokers.large_tables import iter_in_pages, list_distinct_values
 from brokers.metrics.streams import select_stream_ids
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectName, assign_object_ids, save_object_details_and_deletions
 from brokers.series.metrics import Kind
 from brokers.series.retention import Retention, set_retention
@@ -50,7 +51,9 @@ def test_backtest_loads_only_matching_queues_that_lived_in_the_period() -> None:
         "[ab].d?ring": {"a.during"},
         "A.%": {"A.%"},
     }.items():
-        index = load_backtest_objects(RuleScope(Kind.QUEUE, object=pattern), broker.pk, 100, 200)
+        index = load_backtest_objects(
+            RuleScope(Kind.QUEUE, names=NameSelection.from_fields(pattern)), broker.pk, 100, 200
+        )
         assert {queue.name for queue in index.by_slot["queue"].values()} == expected
 
 

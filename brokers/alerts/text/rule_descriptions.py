@@ -92,11 +92,10 @@ def describe_rule_scope(rule: Rule) -> str:
     if kind is Kind.BROKER:
         return format_display_name(rule.broker) if rule.broker else "all brokers"
     name = "dead-letter queues" if rule.dead_letters else PLURALS.get(kind, f"{kind.value}s")
-    what = f"{name} {format_display_name(rule.object)}" if rule.object else f"all {name}"
-    if build_scope(rule).consumed:
-        what += " except dead-letter queues"
-    elif build_scope(rule).backlogs:
-        what += " except streams"
+    scope = build_scope(rule)
+    what = scope.names.describe(name)
+    if scope.consumed or scope.backlogs:
+        what += f" {'and' if scope.names.exclude else 'except'} {'streams' if scope.backlogs else 'dead-letter queues'}"
     vhost = f" in {format_display_name(rule.vhost)}" if rule.vhost else ""
     return f"{what}{vhost}{f' on {format_display_name(rule.broker)}' if rule.broker else ''}"
 
