@@ -14,6 +14,7 @@ from brokers import clock
 from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError
@@ -28,7 +29,6 @@ from brokers.reviews.reading import ReviewData, ReviewError, fetch_permissions_a
 from brokers.text.wording import format_quantity
 from dashboard.access.queries.reviews.report import build_report, compute_report_checksum, encode_report
 from dashboard.access.queries.reviews.report_members import encode_current_members
-from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role

@@ -5,22 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from dataclasses import dataclass
 
-import msgspec
-
 from brokers.access.analysis.index import PermissionIndex, restrict_to_vhosts
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.details import NodeDetail
-from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
+from brokers.registry.models import Broker
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from dashboard.accounts.guards import RefusedError, describe_missing_role
 from dashboard.accounts.rights import Rights, Role
-
-_BACKENDS = {
-    "rabbitmq_auth_backend_oauth2": "OAuth 2",
-    "rabbitmq_auth_backend_ldap": "LDAP",
-    "rabbitmq_auth_backend_http": "HTTP",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,11 +80,3 @@ def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
         else restrict_to_vhosts(cached.value, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
     )
     return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights.is_global_admin)
-
-
-def list_external_auth_backends(broker_id: int) -> tuple[str, ...]:
-    """Return the external auth backends whose plugins are enabled on any node."""
-    nodes = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.NODE, gone_ms=None)
-    details = [msgspec.json.decode(bytes(row), type=NodeDetail) for row in nodes.values_list("detail", flat=True)]
-    plugins = {plugin for detail in details for plugin in detail.plugins}
-    return tuple(words for plugin, words in _BACKENDS.items() if plugin in plugins)

@@ -16,6 +16,7 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import BrokerObject
 from brokers.reviews.decisions import hash_entries
@@ -45,7 +46,6 @@ from dashboard.access.queries.reviews.visible import (
     list_review_entries,
     list_visible_reviews,
 )
-from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.audit import Actor, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, require_role
 from dashboard.accounts.rights import Role, get_request_rights

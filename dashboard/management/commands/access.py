@@ -11,6 +11,7 @@ from brokers import clock
 from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.file_findings import check_definitions_file
 from brokers.access.models import PlanState
 from brokers.access.plans.edits import Edit, EditError, parse_edits
@@ -25,7 +26,6 @@ from dashboard.access.actions.plans import apply_plan, plan_edits, preview_messa
 from dashboard.access.api.plan_schemas import serialize_plan
 from dashboard.access.queries.findings import split_open_and_accepted_findings
 from dashboard.access.queries.permission_check import decide_access_with_external_auth
-from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.common.confirmations.contract import Consent
 from dashboard.integrations.cli.access_io import (

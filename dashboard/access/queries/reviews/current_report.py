@@ -6,15 +6,12 @@ from typing import Final
 
 from django.http import Http404
 
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.reviews.models import Review
 from dashboard.access.queries.findings_cache import wait_for_findings
 from dashboard.access.queries.reviews.report import Report, build_report, decode_stored_report
 from dashboard.access.queries.reviews.report_members import NOT_RECORDED, encode_current_members
-from dashboard.access.queries.visible_permissions import (
-    PermissionsUnavailableError,
-    list_external_auth_backends,
-    load_visible_permissions,
-)
+from dashboard.access.queries.visible_permissions import PermissionsUnavailableError, load_visible_permissions
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role
 

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from brokers.access.analysis.levels import MatchLevel, classify_permission_regex
+from brokers.access.auth_backends import list_external_auth_backends
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.reviews.models import Review
 from dashboard.access.queries.through_warren import (
@@ -22,7 +23,6 @@ from dashboard.access.queries.through_warren import (
     build_warren_access,
     find_management_user,
 )
-from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.principals import load_principals
 from dashboard.accounts.rights import Rights
 
