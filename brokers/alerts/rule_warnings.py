@@ -28,7 +28,7 @@ def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
 
 def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) -> list[str]:
     """Return a rule's warnings. Show them only to a user who may view the rule."""
-    unmatched = (check or PatternCheck()).find_warning(rule.kind, rule.broker, rule.vhost, rule.object, entry="rule")
+    unmatched = (check or PatternCheck()).find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule")
     return [warning for warning in (unmatched, find_threshold_warning(rule), *rule.decimal_warnings) if warning]
 
 

@@ -1,54 +1,91 @@
-"""Finds the broker, vhost or name pattern that keeps a rule or a team from matching anything."""
+"""Lists what a selection matches, and finds the broker, vhost or name pattern that matches nothing."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
+
+_MAX_WARNINGS = 3
+# The stored details of one vhost's objects, by name.
+_Details = dict[str, bytes]
 
 
 class PatternCheck:
     """Checks patterns against the objects of the last poll. Reuse an instance for all entries of a file.
 
     A warning quotes only the patterns, and depends only on what lies within the broker and vhost patterns. It is
-    therefore safe for any user who has access to everything that those two patterns can match.
+    therefore safe for any user who has access to everything that those two patterns can match. For other users, pass
+    their `brokers` and `can_see_vhost`, which gets None for an object outside any vhost.
     """
 
-    def __init__(self) -> None:
-        self._brokers = dict(Broker.objects.values_list("name", "pk"))
-        self._names: dict[tuple[int, str], dict[str, set[str]]] = {}
+    def __init__(
+        self, brokers: Iterable[Broker] | None = None, can_see_vhost: Callable[[int, str | None], bool] | None = None
+    ) -> None:
+        self._brokers = {one.name: one.pk for one in (Broker.objects.only("name") if brokers is None else brokers)}
+        self._can_see_vhost = can_see_vhost or (lambda _broker_id, _vhost: True)
+        self._objects: dict[tuple[int, str], dict[str, _Details]] = {}
 
-    def find_warning(self, kind: str, broker: str, vhost: str, name: str, *, entry: str = "pattern") -> str:
-        """Return a warning about the first pattern that matches nothing, or "". `entry` is what holds the patterns."""
-        broker_ids = [self._brokers[match] for match in filter_names(broker, self._brokers)]
-        if broker and not broker_ids:
-            return _describe("broker", broker, "", entry)
-        if not (vhost or name):
+    def list_matches(self, kind: str, broker: str, vhost: str, selection: NameSelection) -> list[str]:
+        """Return the sorted names of the selected objects. A name is listed once for each vhost that has it."""
+        matches_name = selection.build_name_matcher()
+        skips_others = selection.work_queues_only and kind == "queue"
+        return sorted(
+            name
+            for details in self._list_vhosts(kind, broker, vhost)
+            for name in filter(matches_name, details)
+            if not skips_others or is_work_queue(name, details[name])
+        )
+
+    def find_warning(self, kind: str, broker: str, vhost: str, selection: NameSelection, entry: str = "pattern") -> str:
+        """Return a warning about the patterns that match nothing, or "". `entry` is what holds the patterns."""
+        if broker and not any(filter_names(broker, self._brokers)):
+            return _describe("broker", broker, "", explain_pattern_mistake(broker, entry))
+        if not vhost and selection.is_everything:
             return ""
         place = f' on broker "{broker}"' if broker else ""
-        groups = self._list_names_by_vhost(broker_ids, kind, vhost)
-        if vhost and not groups and not self._list_names_by_vhost(broker_ids, "vhost", vhost):
-            return _describe("vhost", vhost, place, entry)
-        if not any(True for names in groups for _ in filter_names(name, names)):
-            return _describe(
-                kind, name or "*", f' in vhost "{vhost}"{place}' if vhost else place, entry, set().union(*groups)
-            )
+        vhosts = self._list_vhosts(kind, broker, vhost)
+        if vhost and not vhosts and not self._list_vhosts("vhost", broker, vhost):
+            return _describe("vhost", vhost, place, explain_pattern_mistake(vhost, entry))
+        place = f' in vhost "{vhost}"{place}' if vhost else place
+        names = vhosts[0] if len(vhosts) == 1 else {name for details in vhosts for name in details}
+        if warning := _describe_unmatched(kind, place, selection, names):
+            return warning
+        if not selection.is_one_pattern and not self.list_matches(kind, broker, vhost, selection):
+            return f"Every matching {kind}{place} is excluded or skipped."
         return ""
 
-    def _list_names_by_vhost(self, broker_ids: Iterable[int], kind: str, vhost: str) -> list[set[str]]:
-        brokers = (self._load_names(broker_id, kind) for broker_id in broker_ids)
-        return [by_vhost[match] for by_vhost in brokers for match in filter_names(vhost, by_vhost)]
+    def _list_vhosts(self, kind: str, broker: str, vhost: str) -> list[_Details]:
+        brokers = (self._load_objects(self._brokers[name], kind) for name in filter_names(broker, self._brokers))
+        return [by_vhost[name] for by_vhost in brokers for name in filter_names(vhost, by_vhost)]
 
-    def _load_names(self, broker_id: int, kind: str) -> dict[str, set[str]]:
-        if (broker_id, kind) not in self._names:
-            by_vhost = self._names[broker_id, kind] = {}
+    def _load_objects(self, broker_id: int, kind: str) -> dict[str, _Details]:
+        if (broker_id, kind) not in self._objects:
+            by_vhost: dict[str, _Details] = {}
             rows = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, gone_ms=None)
-            for vhost, name in rows.values_list("vhost", "name"):
-                by_vhost.setdefault(name if kind == "vhost" else vhost, set()).add(name)
-        return self._names[broker_id, kind]
+            for vhost, name, detail in rows.values_list("vhost", "name", "detail"):
+                by_vhost.setdefault(name if kind == "vhost" else vhost, {})[name] = bytes(detail)
+            self._objects[broker_id, kind] = {
+                vhost: details for vhost, details in by_vhost.items() if self._can_see_vhost(broker_id, vhost or None)
+            }
+        return self._objects[broker_id, kind]
 
 
-def _describe(kind: str, pattern: str, place: str, entry: str, names: Collection[str] = ()) -> str:
-    advice = explain_pattern_mistake(pattern, entry) or explain_near_miss(pattern, names)
+def _describe_unmatched(kind: str, place: str, selection: NameSelection, names: Collection[str]) -> str:
+    warnings: list[str] = []
+    for pattern in (*(selection.include or ["*"]), *selection.exclude):
+        is_exclusion = pattern in selection.exclude
+        # An exclusion may be meant for future queues, so it gets a warning only if its syntax looks wrong.
+        if (is_exclusion and not explain_pattern_mistake(pattern)) or any(True for _ in filter_names(pattern, names)):
+            continue
+        if len(warnings) == _MAX_WARNINGS:
+            return " ".join([*warnings, "More patterns match nothing."])
+        advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, names)
+        warnings.append(_describe(kind, pattern, place, advice))
+    return " ".join(warnings)
+
+
+def _describe(kind: str, pattern: str, place: str, advice: str) -> str:
     return f'No known {kind}{place} matches "{pattern}". {advice}'.strip()

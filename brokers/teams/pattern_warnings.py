@@ -11,6 +11,7 @@ from brokers.problems.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, 
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
+from brokers.registry.selection import NameSelection
 from brokers.teams.document import PatternDocument
 from brokers.teams.expected import ExpectedDocument
 from brokers.units.patterns import explain_pattern_mistake
@@ -19,7 +20,9 @@ from brokers.units.patterns import explain_pattern_mistake
 def list_pattern_warnings(patterns: Iterable[PatternDocument], check: PatternCheck | None = None) -> list[str]:
     """Return a warning for each pattern that matches nothing. Show them only to users who can see every broker."""
     check = check or PatternCheck()
-    warnings = (check.find_warning("queue", pattern.broker, pattern.vhost, pattern.name) for pattern in patterns)
+    warnings = (
+        check.find_warning("queue", one.broker, one.vhost, NameSelection.from_fields(one.name)) for one in patterns
+    )
     return list(dict.fromkeys(filter(None, warnings)))
 
 

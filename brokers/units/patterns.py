@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from fnmatch import translate
 from typing import Final
 
@@ -12,8 +12,13 @@ _GROUP: Final = re.compile(r"\((?:\?:)?([^()]*)\)(?![*+?{])")
 _BRACES: Final = re.compile(r"\{([^{}]*,[^{}]*)\}")
 _TOKEN: Final = re.compile(r"(\\.|\[[^\]]+\]|.)([*+]\??)?", re.DOTALL)
 _MOST_GLOBS: Final = 8
-# A set of characters as `fnmatch` reads it, or a separator. A set may contain a comma.
-_LIST_TOKEN: Final = re.compile(r"\[!?+[^\n][^\]\n]{0,254}\]|[,\n]")
+MAX_PATTERNS: Final = 1000
+MAX_PATTERN_LENGTH: Final = 1020
+# A set of characters as `fnmatch` reads it, an unclosed bracket, or a comma. A set may contain a comma.
+_LIST_TOKEN: Final = re.compile(rf"\[!?+.[^\]]{{0,{MAX_PATTERN_LENGTH}}}+\]|[,[]", re.DOTALL)
+# A text input drops line breaks, so it shows them as symbols.
+_TO_SYMBOL: Final = {"\n": "␊", "\r": "␍", "␊": "␛␊", "␍": "␛␍", "␛": "␛␛"}
+_FROM_SYMBOL: Final = {symbol: char for char, symbol in _TO_SYMBOL.items()}
 
 
 def escape_glob(name: str) -> str:
@@ -32,14 +37,21 @@ def unescape_glob(pattern: str) -> str:
 
 def parse_pattern_list(text: str) -> list[str]:
     """Split the text of a form field at commas and line breaks. `[,]` is a comma in a name."""
-    marked = _LIST_TOKEN.sub(lambda token: {",": "\n", "[,]": ","}.get(token[0], token[0]), text)
-    return [pattern.strip() for pattern in marked.split("\n") if pattern.strip()]
+    lines = (_replace_tokens(line, {",": "\n", "[,]": ","}) for line in re.split(r"[\r\n]", text))
+    patterns = filter(None, (pattern.strip() for line in lines for pattern in line.split("\n")))
+    return [re.sub("␛?[␊␍]|␛␛", lambda symbol: _FROM_SYMBOL[symbol[0]], pattern) for pattern in patterns]
 
 
 def format_pattern_list(patterns: Iterable[str]) -> str:
     """Return the text for a form field, which `parse_pattern_list` reads as patterns with the same meaning."""
-    escaped = (_LIST_TOKEN.sub(lambda token: {",": "[,]", "\n": "?"}.get(token[0], token[0]), one) for one in patterns)
-    return ", ".join(re.sub(r"\A\s|\s\Z", r"[\g<0>]", pattern) for pattern in escaped)
+    # An unclosed bracket could be closed by a later pattern.
+    escaped = (_replace_tokens(pattern, {",": "[,]", "[": "[[]"}) for pattern in patterns)
+    visible = (pattern.translate(str.maketrans(_TO_SYMBOL)) for pattern in escaped)
+    return ", ".join(re.sub(r"\A\s|\s\Z", r"[\g<0>]", pattern) for pattern in visible)
+
+
+def _replace_tokens(text: str, replacements: Mapping[str, str]) -> str:
+    return _LIST_TOKEN.sub(lambda token: replacements.get(token[0], token[0]), text)
 
 
 def filter_names(pattern: str, names: Collection[str]) -> Iterator[str]:
@@ -49,22 +61,27 @@ def filter_names(pattern: str, names: Collection[str]) -> Iterator[str]:
     return filter(re.compile(translate(pattern or "*")).match, names)
 
 
-def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
+def explain_pattern_mistake(pattern: str, entry: str = "") -> str:
     """Return advice for a pattern that matches nothing, if it looks like another syntax, or else "".
 
-    The advice depends only on the pattern, so it reveals no names. `entry` is what holds one pattern, such as "rule".
+    The advice depends only on the pattern, so it reveals no names. For a field that holds only one pattern, such as a
+    vhost, `entry` is what the field belongs to, such as "rule".
     """
     if pattern != pattern.strip():
         return "Remove the space at its start or end."
     if pattern.startswith("!"):
-        return "A pattern can't exclude names. Write the names to include, with * for any text."
+        if entry:
+            return "This pattern can't exclude names. Write the names to include, with * for any text."
+        return f'To leave out names, put "{pattern[1:]}" under Except, or under exclude in a file or the API.'
     # `orders.*` is also the usual way to write a glob.
     is_regex = pattern.startswith(".*") or _REGEX_SIGNS.search(pattern.replace(".*", ""))
     if is_regex:
         reason, globs = "Patterns are globs, not regular expressions.", suggest_globs(pattern)
     elif "," in pattern:
-        reason = "A pattern can't list names."
+        reason = "This is read as one pattern."
         globs = _expand_alternatives(re.sub(r" ?, ?", "|", _BRACES.sub(r"(\1)", pattern)))
+    elif pattern.count("{") != pattern.count("}"):
+        return "Braces don't list alternatives. Write each pattern in full."
     elif "#" in pattern or "%" in pattern:
         reason, globs = (
             "The wildcards are * and ?.",
@@ -74,7 +91,7 @@ def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
         return ""
     quoted = ", ".join(f'"{glob}"' for glob in globs)
     if len(globs) > 1:
-        return f"{reason} Use one {entry} for each of {quoted}."
+        return f"{reason} Use one {entry} for each of {quoted}." if entry else f"{reason} List {quoted} separately."
     return f"{reason} Use {quoted}." if globs else f"{reason} Use * for any text and ? for one character."
 
 

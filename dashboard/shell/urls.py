@@ -1,10 +1,11 @@
 """The URL patterns of this package's pages."""
 
-from dashboard.shell.views import components, legacy_redirects, lists, manual, pins, scope, search
+from dashboard.shell.views import components, legacy_redirects, lists, manual, matches, pins, scope, search
 
 urlpatterns = [
     *lists.urlpatterns,
     *search.urlpatterns,
+    *matches.urlpatterns,
     *pins.urlpatterns,
     *components.urlpatterns,
     *manual.urlpatterns,

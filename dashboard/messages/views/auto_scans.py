@@ -21,6 +21,7 @@ from brokers.auto_scans.status import find_collecting_rule
 from brokers.messages.archive.space import load_settings
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
+from brokers.registry.selection import NameSelection
 from brokers.units.patterns import escape_glob
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -148,7 +149,7 @@ def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[Que
         obstacles = set(blocked.values())
         why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
         messages.warning(request, f"Saved the rule, but Warren can’t scan {_name_queues(list(blocked))}. {why}")
-    patterns = escape_glob(rule.broker.name), rule.vhost, rule.queue
+    patterns = escape_glob(rule.broker.name), rule.vhost, NameSelection.from_fields(rule.queue)
     if not checked and (warning := PatternCheck().find_warning("queue", *patterns, entry="rule")):
         messages.warning(request, warning)
 

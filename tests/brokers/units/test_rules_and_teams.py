@@ -142,7 +142,7 @@ def test_form_accepts_units_and_warns(root: User) -> None:
         ("queue.ready", "10k", 1e4),
     ):
         form = Page.open(client, "/alerts/rules/new", measure=measure, object="invoices|emails")
-        assert 'Use one rule for each of "invoices", "emails".' in form.text
+        assert 'List "invoices", "emails" separately.' in form.text
         assert "Check rule" in form.press("Save", name=measure, threshold=text, **{"for": "1 hr"}).text
         assert Rule.objects.values_list("above", "for_ms").get(name=measure) == (stored, 3_600_000)
     assert "Write 10000 or 10." in form.press("Save", threshold="10.000").text
