@@ -210,7 +210,7 @@ def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, 
         return position, _OTHER_FORMATS[found]
     if text.startswith(("{{", "${"), position) or (found == "{" and before.endswith("{")):
         return position, "unfilled template placeholder"
-    return position, next((cause for start, cause in _CAUSES if error.msg.startswith(start)), error.msg)
+    return position, next((cause for start, cause in _CAUSES if error.msg.startswith(start)), "unexpected text")
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

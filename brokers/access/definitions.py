@@ -13,6 +13,7 @@ from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, Exchang
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import ExchangeDetail
 from brokers.registry.models import Broker, BrokerObject
+from brokers.text.field_errors import describe_msgspec_error
 from brokers.text_encoding import FileError, read_json
 
 LARGEST: Final = 200_000_000
@@ -90,7 +91,7 @@ def parse_access_file(data: bytes, rabbitmq: str, erlang: str) -> AccessIndex:
     except FileError as error:
         raise DefinitionsError(str(error)) from error
     except msgspec.ValidationError as error:
-        raise DefinitionsError(f"Invalid definitions file: {error}.") from error
+        raise DefinitionsError(f"Invalid definitions file: {describe_msgspec_error(error)}") from error
     if not definitions.vhosts and {row.vhost for row in definitions.permissions} == {"/"}:
         # The default vhost exists on every broker, so RabbitMQ accepts such a file.
         definitions = msgspec.structs.replace(definitions, vhosts=(Vhost("/"),))

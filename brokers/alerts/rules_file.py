@@ -13,6 +13,8 @@ from pydantic import ValidationError
 
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
+from brokers.text.field_errors import describe_pydantic_error
+from brokers.text.yaml_errors import locate_yaml_error
 from brokers.text_encoding import FileError, decode_text, format_line_and_column
 from brokers.units.yaml_numbers import QuantityLoader
 
@@ -111,17 +113,12 @@ def report_yaml_errors(text: str, *, allows_aliases: bool = False) -> Iterator[N
     """Convert errors from parsing `text` to RulesFileError."""
     try:
         yield
-    except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark or error.context_mark
-        where = f"Line {mark.line + 1}: " if mark else ""
-        if not allows_aliases and "alias" in f"{error.context} {error.problem}":
+    except (yaml.MarkedYAMLError, yaml.reader.ReaderError) as error:
+        position, cause = locate_yaml_error(text, error)
+        if not allows_aliases and cause.endswith(("*", "(*name) are not supported")):
             detail = 'aliases (*name) are not supported. Put quotes around text that begins with *, as in "*.dlq".'
-            raise RulesFileError([f"{where}{detail}"]) from None
-        place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
-        raise RulesFileError([f"Invalid YAML{place}: {error.problem or error.context}."]) from None
-    except yaml.reader.ReaderError as error:
-        place = format_line_and_column(text, error.position)
-        raise RulesFileError([f"Invalid YAML at {place}: control character U+{error.character:04X}."]) from None
+            raise RulesFileError([f"Line {len(text[: position + 1].splitlines())}: {detail}"]) from None
+        raise RulesFileError([f"Invalid YAML at {format_line_and_column(text, position)}: {cause}."]) from None
     except RecursionError:
         raise RulesFileError(["The file is nested too deeply."]) from None
 
@@ -139,11 +136,11 @@ def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], no
             fields = loader.construct_document(node)
             document = schema.model_validate({str(name).strip().lower(): value for name, value in fields.items()})
         except yaml.MarkedYAMLError as error:
-            problems.append(f"Line {line}: {error.problem}.")
+            problems.append(f"Line {line}: {locate_yaml_error(text, error)[1]}.")
         except ValidationError as error:
             problems += _describe_entry_errors(node, error)
-        except (ValueError, OverflowError) as error:  # an invalid date, such as 2024-13-45
-            problems.append(f"Line {line}: Invalid value: {error}. Put quotes around text.")
+        except (ValueError, OverflowError):  # an invalid date, such as 2024-13-45
+            problems.append(f"Line {line}: Invalid date or number. Put quotes around text.")
         else:
             if document.name in by_name:
                 problems.append(f"Line {line}: There are two {noun}s called {document.name!r}.")
@@ -159,7 +156,7 @@ def _describe_entry_errors(node: yaml.MappingNode, error: ValidationError) -> li
     for detail in error.errors(include_url=False):
         line = _find_line(node, detail["loc"])
         field = f"{detail['loc'][0]}: {_describe_nested_field(detail['loc'][1:])}" if detail["loc"] else ""
-        messages.setdefault((line, field), f"Line {line}: {field}{_format_validation_error(detail)}")
+        messages.setdefault((line, field), f"Line {line}: {field}{describe_pydantic_error(detail, in_yaml=True)}")
     return list(messages.values())
 
 
@@ -193,31 +190,8 @@ def get_field_errors(error: ValidationError) -> dict[str, str]:
     for detail in error.errors(include_url=False):
         name = str(detail["loc"][0]) if detail["loc"] else ""
         where = _describe_nested_field(detail["loc"][1:])
-        errors.setdefault(name, f"{where}{_format_validation_error(detail)}")
+        errors.setdefault(name, f"{where}{describe_pydantic_error(detail, in_yaml=True)}")
     return errors
-
-
-def _format_validation_error(error: Mapping[str, Any]) -> str:
-    kind, context = error["type"], error.get("ctx") or {}
-    if kind == "value_error":
-        return str(context.get("error") or error["msg"])
-    if kind == "enum":
-        return f"Use one of: {context['expected']}."
-    return _DETAILS.get(kind, f"{error['msg']}.")
-
-
-_DETAILS = {
-    "missing": "Required.",
-    "extra_forbidden": "Unknown field.",
-    "string_type": "Enter text. Put quotes around text that looks like a number.",
-    "float_parsing": "Enter a number.",
-    "float_type": "Enter a number.",
-    "finite_number": "Enter a finite number.",
-    "bool_parsing": "Enter true or false.",
-    "bool_type": "Enter true or false.",
-    "model_type": "Enter a mapping of fields.",
-    "list_type": "Enter a list.",
-}
 
 
 def dump_rules(rules: Iterable[Rule]) -> str:

@@ -162,7 +162,7 @@ def build_malformed_response_error(answer: BrokerResponse, error: Exception, end
     if isinstance(error, MalformedError) and error.invalid and answer.body.lstrip()[:1] in {b"{", b"["}:
         return ResponseError(
             ErrorKind.TRUNCATED,
-            f"{where} returned invalid JSON: {truncate_as_single_line(str(error))}.",
+            f"{where} returned invalid JSON.",
             "Check whether a proxy is modifying responses. If not, report this as a broker bug.",
             status=answer.status,
         )

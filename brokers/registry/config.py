@@ -20,6 +20,8 @@ from brokers.registry.credentials import DecryptionError, Secrets
 from brokers.registry.models import Broker
 from brokers.registry.services import InvalidBrokerError, PendingRegistration, Registration, RegistrationOutcome
 from brokers.registry.settings import BrokerInput, apply_broker_settings, load_broker_settings
+from brokers.text.field_errors import describe_pydantic_error
+from brokers.text_encoding import FileError, parse_json
 
 SETTING = "WARREN_BROKER_CONFIG"
 # The prefixes of each sign-in method's fields.
@@ -35,13 +37,9 @@ def register_brokers_from_config(text: str, around: Around = nullcontext) -> lis
     that wraps each change, which lets the caller write an audit log entry.
     """
     try:
-        entries = json.loads(text or "[]")
-    except json.JSONDecodeError as error:
-        return [
-            _build_failed_registration(
-                f"{SETTING} has invalid JSON at line {error.lineno}, column {error.colno}: {error.msg}."
-            )
-        ]
+        entries = _parse_entries(text)
+    except FileError as error:
+        return [_build_failed_registration(f"{SETTING}: {error}")]
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         return [
             _build_failed_registration(
@@ -59,6 +57,14 @@ def register_brokers_from_config(text: str, around: Around = nullcontext) -> lis
             label = f'"{name}"' if name else number
             results.append(_build_failed_registration(f"Broker {label} in {SETTING} was skipped. {error}", name))
     return results
+
+
+def _parse_entries(text: str) -> Any:
+    try:
+        # Unlike `parse_json`, this accepts a repeated key, as earlier releases did.
+        return json.loads(text or "[]")
+    except json.JSONDecodeError:
+        return parse_json(text)
 
 
 def _build_failed_registration(message: str, name: str = "") -> Registration:
@@ -138,5 +144,5 @@ def _parse_settings(values: dict[str, Any]) -> BrokerInput:
         return TypeAdapter(BrokerInput).validate_python(values)
     except ValidationError as error:
         # Don't use str(error), which quotes the input.
-        errors = {str(one["loc"][0]): f"{one['loc'][0]}: {one['msg']}." for one in error.errors()}
+        errors = {str(one["loc"][0]): f"{one['loc'][0]}: {describe_pydantic_error(one)}" for one in error.errors()}
         raise InvalidBrokerError(errors) from None

@@ -66,7 +66,7 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
         ("- name: x\n  measure: ready\n  abov: 1", "abov: Unknown field."),
         ("- name: x\n  measure: ready\n  above: 1\n  for: soon", "for: Enter a duration such as"),
         ("- name: x\n  measure: ready\n  above: 1\n  clear: 2", "(clear) must not be higher"),
-        ("- name: 2024-13-45\n  measure: ready\n  above: 1", "Line 1: Invalid value: month must be in 1..12"),
+        ("- name: 2024-13-45\n  measure: ready\n  above: 1", "Line 1: Invalid date or number. Put quotes"),
         ("- &a name: x\n- *a", "aliases (*name) are not supported"),
         ("- name: [", "Invalid YAML at line 1, column 10"),
         ("- name: a\n  name: b", 'Invalid YAML at line 2, column 3: duplicate key "name".'),

@@ -9,6 +9,7 @@ import msgspec
 
 from brokers.rabbitmq.errors import quote_name
 from brokers.rabbitmq.management import UNNAMEABLE
+from brokers.text.field_errors import describe_msgspec_error
 
 # The required and optional fields of each operation.
 _VHOSTS: Final = "vhost"
@@ -102,7 +103,7 @@ def _parse_edit(fields: Any, number: int) -> Edit:
     try:
         edit = msgspec.convert(fields, Edit)
     except msgspec.ValidationError as error:
-        raise EditError(f"{error}.".replace("`$.", "`"), number) from error
+        raise EditError(describe_msgspec_error(error), number) from error
     if edit.operation not in OPERATIONS:
         raise EditError(
             f"There is no operation {quote_name(edit.operation)}. Valid operations: {', '.join(OPERATIONS)}.",

@@ -15,6 +15,7 @@ from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 import msgspec
 
 from brokers.alerts.channels.base import ChannelKind, Settings
+from brokers.text.field_errors import describe_msgspec_error
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,7 @@ def parse_settings(
     try:
         settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind.settings, strict=False)
     except msgspec.ValidationError as error:
-        raise FormError({**missing, **_convert_to_field_errors(str(error), fields)}) from None
+        raise FormError({**missing, **_convert_to_field_errors(error, fields)}) from None
     problems = {**kind.problems(settings), **missing}
     if before is not None and kind.place(settings) != kind.place(_clear_removed_secrets(before, removed)):
         kept = [field for field in fields.values() if field.input == "secret" and stored.get(field.name)]
@@ -132,12 +133,12 @@ def _clean_value(field: Field, value: object) -> object:
     return value.replace("\r\n", "\n").strip() or (field.usual if field.input in {"number", "choice"} else "")
 
 
-def _convert_to_field_errors(error: str, fields: Mapping[str, Field]) -> dict[str, str]:
+def _convert_to_field_errors(error: msgspec.ValidationError, fields: Mapping[str, Field]) -> dict[str, str]:
     """Convert a msgspec validation error to a field name and a readable error message."""
-    what, _, where = error.partition(" - at `$.")
+    what, _, where = str(error).partition(" - at `$.")
     name = re.split(r"[.\[`]", where)[0]
     if name not in fields:
-        return {"settings": f"Invalid settings: {error}."}
+        return {"settings": f"Invalid settings: {describe_msgspec_error(error)}"}
     field = fields[name]
     if field.choices:
         return {name: f"Enter one of {', '.join(field.choices)}."}

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
+from brokers.text.field_errors import describe_msgspec_error
+
 OPERATIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "connect": (),
     "queue.declare": ("queue",),
@@ -53,8 +55,10 @@ class QuestionError(Exception):
     """A request for an access check is invalid or incomplete. The error message gives the reason."""
 
 
-def parse_access_question(fields: Mapping[str, Any]) -> Question:
+def parse_access_question(fields: object) -> Question:
     """Build a Question from fields given as JSON or on the command line. Raises QuestionError."""
+    if not isinstance(fields, Mapping):
+        raise QuestionError("Enter a JSON object with `user`, `vhost` and `operation`.")
     apart = {name: value for name, value in fields.items() if name in OF_DECLARATIONS}
     if apart:
         others = {name: value for name, value in fields.items() if name not in apart}
@@ -67,7 +71,7 @@ def parse_access_question(fields: Mapping[str, Any]) -> Question:
     try:
         question = msgspec.convert(fields, Question, strict=False)
     except msgspec.ValidationError as error:
-        raise QuestionError(f"{error}.".replace("`$.", "`")) from error
+        raise QuestionError(describe_msgspec_error(error)) from error
     if question.operation not in OPERATIONS:
         raise QuestionError(f"There is no operation {question.operation!r}. Valid operations: {', '.join(OPERATIONS)}.")
     # Check for presence only, since an empty name means the default exchange or a server-named queue.

@@ -68,7 +68,9 @@ def verify_backup(path: Path) -> BackupManifest:
             (text,) = file.execute(f"SELECT contents FROM {_LIST}").fetchone()  # noqa: S608 - a name of our own
             contents = msgspec.json.decode(text, type=BackupManifest)
             tables = _summarize_tables(file)
-    except (sqlite3.Error, msgspec.MsgspecError, TypeError, UnicodeError, OverflowError) as error:
+    except msgspec.MsgspecError as error:
+        raise BackupError(_describe_damaged_backup("its table of contents is unreadable")) from error
+    except (sqlite3.Error, TypeError, UnicodeError, OverflowError) as error:
         raise BackupError(_describe_damaged_backup(str(error))) from error
     wrong = sorted(name for name in contents.tables | tables if contents.tables.get(name) != tables.get(name))
     if wrong:

@@ -6,7 +6,6 @@ from argparse import Namespace
 from itertools import islice
 from typing import Final
 
-from brokers.text_encoding import FileError, read_json
 from dashboard.integrations.cli.access_io import (
     DECISION_STATUS,
     ERROR_STATUS,
@@ -15,10 +14,11 @@ from dashboard.integrations.cli.access_io import (
     format_decision,
     format_finding,
     reaches_severity,
+    read_plan_file,
     read_question,
 )
 from dashboard.integrations.cli.client import Client
-from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr, read_file
+from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr
 
 _BATCH_SIZE: Final = 500
 
@@ -57,10 +57,7 @@ def _print_findings(client: Client, path: str, options: Namespace) -> int:
 
 
 def _apply_edits(client: Client, path: str, options: Namespace) -> int:
-    try:
-        document = read_json(read_file(options.plan))
-    except FileError as error:
-        raise CliError(f"{options.plan}: {error}") from error
+    document = read_plan_file(options.plan)
     plan = client.post(f"{path}/plans", document if isinstance(document, dict) else {"edits": document})
     plan_path = f"{path}/plans/{plan['id']}"
     for warning in plan["warnings"]:

@@ -11,14 +11,16 @@ from typing import Any, Final, cast
 import msgspec
 
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, QuestionError, parse_access_question
-from brokers.text_encoding import FileError, parse_json, split_lines
+from brokers.text_encoding import FileError, parse_json, read_json, split_lines
 from dashboard.integrations.cli.access_arguments import SEVERITIES
-from dashboard.integrations.cli.output import CliError, escape_for_terminal, escape_json_for_terminal
+from dashboard.integrations.cli.output import CliError, escape_for_terminal, escape_json_for_terminal, read_file
 
 DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
 ERROR_STATUS: Final = 3
 FINDING_FIELDS: Final = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix", "names")
 _MAX_LINE_BYTES: Final = 1_000_000
+# Far more than the largest number of edits needs.
+_MAX_PLAN_BYTES: Final = 10_000_000
 
 
 def read_question(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -36,6 +38,19 @@ def read_question(options: Mapping[str, Any]) -> dict[str, Any]:
     return fields
 
 
+def read_plan_file(name: str) -> Any:
+    """Return the JSON in a file of edits. Raises CliError."""
+    data = read_file(name, _MAX_PLAN_BYTES + 1)
+    if len(data) > _MAX_PLAN_BYTES:
+        raise CliError(
+            f"{name}: The file is larger than {_MAX_PLAN_BYTES // 1_000_000} MB. Split it into several plans."
+        )
+    try:
+        return read_json(data)
+    except FileError as error:
+        raise CliError(f"{name}: {error}") from error
+
+
 class QuestionReader:
     """Yields the valid questions on standard input, and reports the other lines."""
 
@@ -46,9 +61,9 @@ class QuestionReader:
         try:
             for number, line in split_lines(cast("io.BufferedReader", sys.stdin.buffer), _MAX_LINE_BYTES):
                 try:
-                    fields = msgspec.convert(parse_json(line, first_line=number), type=dict[str, Any])
+                    fields = parse_json(line, first_line=number)
                     parse_access_question(fields)
-                except (QuestionError, msgspec.ValidationError, FileError) as error:
+                except (QuestionError, FileError) as error:
                     self.has_errors = True
                     self._report_error(str(error) if isinstance(error, FileError) else f"Line {number}: {error}")
                 else:

@@ -74,10 +74,13 @@ def print_table(headers: Sequence[str], rows: Sequence[Sequence[str]], *, numeri
         print_line("  ".join(cell.rjust(n) if head in numeric else cell.ljust(n) for head, cell, n in cells).rstrip())
 
 
-def read_file(name: str) -> bytes:
-    """Return a file's content. If `name` is "-", read standard input."""
+def read_file(name: str, max_bytes: int = -1) -> bytes:
+    """Return a file's content, or its first `max_bytes`. If `name` is "-", read standard input."""
     try:
-        return sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
+        if name == "-":
+            return sys.stdin.buffer.read(max_bytes)
+        with Path(name).open("rb") as file:
+            return file.read(max_bytes)
     except OSError as error:
         raise CliError(f"Can't read {name}: {error.strerror}.") from error
 

@@ -20,7 +20,6 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.question import parse_access_question
-from brokers.text_encoding import FileError, read_json
 from brokers.units.plurals import format_count_with_noun
 from dashboard.access.actions.plans import apply_plan, plan_edits, preview_message_loss
 from dashboard.access.api.plan_schemas import serialize_plan
@@ -36,6 +35,7 @@ from dashboard.integrations.cli.access_io import (
     format_decision,
     format_finding,
     reaches_severity,
+    read_plan_file,
     read_question,
 )
 from dashboard.integrations.cli.output import CliError
@@ -176,8 +176,6 @@ def _load_access(options: dict[str, Any]) -> AccessIndex:
 
 def _read_permission_edits(path: str) -> tuple[Edit, ...]:
     try:
-        return parse_edits(read_json(Path(path).read_bytes()))
-    except OSError as error:
-        raise CommandError(f"Can't read {path}: {error.strerror}.") from error
-    except (FileError, EditError) as error:
+        return parse_edits(read_plan_file(path))
+    except EditError as error:
         raise CommandError(f"{path}: {error}") from error

@@ -18,6 +18,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, find_limits_lowered_by_edits
 from brokers.rabbitmq.structs import Policy
 from brokers.text import formats
+from brokers.text.field_errors import describe_msgspec_error
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
 
@@ -145,4 +146,5 @@ def _parse_policy(calls: OperationCalls, document: Any) -> Policy:
     try:
         return msgspec.convert(document, Policy, strict=False)
     except msgspec.ValidationError as error:
-        raise RejectedError(calls.client.endpoint.address, f"this is not a valid policy ({error})") from error
+        reason = f"this is not a valid policy ({describe_msgspec_error(error).removesuffix('.')})"
+        raise RejectedError(calls.client.endpoint.address, reason) from error

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import NinjaAPI
@@ -12,6 +9,7 @@ from ninja.errors import HttpError, ValidationError
 
 from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.services import InvalidBrokerError
+from brokers.text.field_errors import describe_pydantic_error
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.api.errors import ProblemError, build_error_response
 
@@ -43,7 +41,7 @@ def _handle_validation_error(_request: HttpRequest, error: ValidationError) -> H
     for fault in error.errors:
         place, *path = fault["loc"]
         name = _get_invalid_field_name(str(place), [str(part) for part in path])
-        errors.setdefault(name, describe_validation_error(fault))
+        errors.setdefault(name, describe_pydantic_error(fault))
     return build_error_response(422, errors=errors)
 
 
@@ -57,50 +55,3 @@ def _get_invalid_field_name(place: str, path: list[str]) -> str:
 
 def _reraise_error(_request: HttpRequest, error: Exception) -> HttpResponse:
     raise error
-
-
-def describe_validation_error(error: Mapping[str, Any]) -> str:
-    """Return a user-facing message for a Pydantic error."""
-    context: Mapping[str, Any] = error.get("ctx") or {}
-    kind = str(error["type"])
-    if kind in {"literal_error", "enum"}:
-        return f"Must be one of: {context['expected']}."
-    if kind in _BOUNDS:
-        return _BOUNDS[kind].format(**{name: _format_numeric_limit(bound) for name, bound in context.items()})
-    if kind == "value_error":
-        return str(context.get("error") or error["msg"])
-    return _KINDS.get(kind, f"Invalid value: {error['msg']}.")
-
-
-def _format_numeric_limit(bound: object) -> object:
-    """Format a float limit for display, such as `2,678,400` for 2678400.0."""
-    return f"{bound:,.10g}" if isinstance(bound, float) else bound
-
-
-_KINDS = {
-    "missing": "Required.",
-    "extra_forbidden": "Unknown field.",
-    "int_type": "Enter a whole number.",
-    "int_parsing": "Enter a whole number.",
-    "int_parsing_size": "The number is too large.",
-    "int_from_float": "Enter a whole number.",
-    "float_type": "Enter a number.",
-    "float_parsing": "Enter a number.",
-    "finite_number": "Enter a finite number.",
-    "bool_type": "Enter true or false.",
-    "bool_parsing": "Enter true or false.",
-    "string_type": "Enter text.",
-    "string_unicode": "The text contains invalid Unicode (a lone surrogate).",
-    "list_type": "Enter a list.",
-    "dict_type": "Enter a JSON object.",
-    "model_type": "Enter a JSON object.",
-    "model_attributes_type": "Enter a JSON object.",
-}
-_BOUNDS = {
-    "greater_than_equal": "Must be at least {ge}.",
-    "less_than_equal": "Must be at most {le}.",
-    "greater_than": "Must be greater than {gt}.",
-    "string_too_long": "Must have at most {max_length} characters.",
-    "string_too_short": "Must have at least {min_length} characters.",
-    "too_long": "Must have at most {max_length} items.",
-}

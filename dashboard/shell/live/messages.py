@@ -7,6 +7,8 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
+from brokers.text.field_errors import describe_msgspec_error
+
 # A subscription with a long regular expression and a column list is about 2 kB.
 LONGEST_MESSAGE = 16_384
 MOST_SUBSCRIPTIONS = 24
@@ -69,7 +71,7 @@ def parse_message(text: str | None) -> Message:
     try:
         return _DECODER.decode(text)
     except msgspec.ValidationError as error:
-        raise InvalidMessage(f"Invalid message: {error}.") from error
+        raise InvalidMessage(f"Invalid message: {describe_msgspec_error(error)}") from error
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
         raise InvalidMessage("The message is not valid JSON.") from error
 

@@ -75,7 +75,7 @@ def test_form_accepts_one_vhost_per_line() -> None:
         ([{"operation": "add_user", "user": ""}], "is empty"),
         ([{"operation": "add_user", "user": ".."}], "as a path"),
         ([{"operation": "add_user", "user": "a" * 256}], "longer than"),
-        ([{"operation": "add_user", "user": "a", "password": "b"}], "unknown field `password`"),
+        ([{"operation": "add_user", "user": "a", "password": "b"}], "password: Unknown field."),
         ([{"operation": "add_user", "user": "a\0"}], "can't store"),
         ([{"operation": "add_user", "user": "a", "tags": ["b,c"]}], "not a valid tag"),
         ([{"operation": "delete_user", "user": "a", "tags": []}], "does not accept `tags`"),

@@ -84,7 +84,7 @@ def test_every_container_gives_the_same_rule(content):
         (FILE.replace("3m", "{{ .Values.wait }}"), "helm template"),
         (FILE.replace("3m", "soon"), "for: Enter a duration"),
         (FILE.replace("3m", "[3m]"), "for: Enter a duration"),
-        (FILE.replace("3m", "*wait"), "undefined alias"),
+        (FILE.replace("3m", "*wait"), "line 6, column 10: put quotes around text that begins with"),
         (FILE + FILE, 'line 8, column 1: duplicate key "groups"'),
         (CONFIG_MAP.replace("3m", "[3m"), "embedded at line 3: Invalid YAML"),
         ("groups: []", "has no alert rules"),

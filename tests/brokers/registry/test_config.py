@@ -51,7 +51,7 @@ def test_invalid_entries_are_reported_without_their_secrets() -> None:
         ({"pasword": "s3cret"}, 'Did you mean "password"?'),
         ({"password_file": "s3cret"}, "Can't read the file in password_file"),
         ({"password": "s3cret", "password_file": "x"}, "either password or password_file"),
-        ({"password": ["s3cret"]}, "password: Input should be a valid string."),
+        ({"password": ["s3cret"]}, "password: Enter text."),
         ({"management_url": "http://a:s3cret@b"}, "management_url: The management URL contains credentials."),
         ({"cadence_s": 0}, "cadence_s: "),
         ({"name": None}, "Broker 7 in WARREN_BROKER_CONFIG was skipped. name: "),
@@ -64,7 +64,7 @@ def test_invalid_entries_are_reported_without_their_secrets() -> None:
         assert "s3cret" not in error
     assert last == "added"
     assert Broker.objects.get().name == "orders"
-    assert "invalid JSON at line 1, column 3" in register_brokers_from_config("[{]")[0].detail
+    assert "Invalid JSON at line 1, column 3" in register_brokers_from_config("[{]")[0].detail
     assert "must be a list" in register_brokers_from_config("{}")[0].detail
 
 

@@ -1,0 +1,50 @@
+"""Explains why a text is not valid YAML, without quoting a value or PyYAML's own text."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+import yaml
+
+_FENCE: Final = re.compile(r"^ {0,3}(?:```|~~~)", re.MULTILINE)
+_INDENTATION: Final = "wrong indentation, or text after a closing quote"
+# Explanations, keyed by a part of PyYAML's message. The first match counts.
+_CAUSES: Final = (
+    ("'\\t'", "use spaces instead of tabs"),
+    ("cannot start any token", "put quotes around text that begins with @, % or `"),
+    ("undefined alias", "put quotes around text that begins with *"),
+    ("scanning an alias", "put quotes around text that begins with *"),
+    ("anchor", "put quotes around text that begins with &"),
+    ("tag", "put quotes around text that begins with !"),
+    ("block scalar", "put quotes around text that begins with > or |"),
+    ("directive", "put quotes around text that begins with %"),
+    ("escape", "invalid escape (write a backslash as \\\\, or use single quotes)"),
+    ("quoted scalar", "missing closing quote"),
+    ("mapping values are not allowed", "unexpected colon (check the indentation, or put quotes around the text)"),
+    ("could not find expected ':'", "missing colon and space after the key"),
+    ("sequence entries are not allowed", "start each list item on its own line"),
+    ("single document", "the file has several documents (remove the --- between them)"),
+    ("unhashable key", "unfilled template placeholder, or a key that isn't text"),
+    ("merging", "only a mapping can be merged with <<"),
+    ("flow", "missing comma or closing bracket"),
+    ("block", _INDENTATION),
+    ("document start", _INDENTATION),
+)
+
+
+def locate_yaml_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:
+    """Return the offset of an error in `text`, and its cause."""
+    if isinstance(error, yaml.reader.ReaderError):
+        return error.position, f"control character U+{error.character:04X}"
+    # These errors are found far from their cause.
+    is_late = any(part in f"{error.context} {error.problem}" for part in ("end of stream", "simple key"))
+    mark = (error.context_mark if is_late else None) or error.problem_mark or error.context_mark
+    position = mark.index if mark else 0
+    if type(error) is yaml.MarkedYAMLError:
+        # Raised by one of Warren's loaders.
+        return position, str(error.problem)
+    if fence := _FENCE.search(text):
+        return fence.start(), "remove the Markdown code fence (```)"
+    message = f"{error.context} {error.problem}"
+    return position, next((cause for part, cause in _CAUSES if part in message), "unexpected text")
