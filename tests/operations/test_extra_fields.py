@@ -91,3 +91,11 @@ def test_policy_that_would_drop_messages_rejects_extra_fields(operate, shop):
     shop.dead_letter([b"a", b"b"])
     response = operate("policy.set", name="p", pattern="^dead$", definition={"max-length": 1}, simulate=True)
     assert (response.status_code, shop.bodies("dead")) == (422, [b"a", b"b"])
+
+
+def test_new_name_with_a_trailing_space_is_kept_with_a_warning(operate, shop):
+    assert operate("queue.declare", name="new ").json()["warnings"] == [
+        "The queue name “new ” ends with a space. Clients that leave it out won’t find the queue."
+    ]
+    assert shop.bodies("new ") == []
+    assert "U+200B" in operate("exchange.declare", name="e\u200bu").json()["warnings"][0]

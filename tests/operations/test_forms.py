@@ -249,3 +249,8 @@ def test_vhost_settings_can_be_changed_and_undone(
         assert "Queues are quorum by default" in page.text
     assert "tracing is on" not in page.press("Undo").text
     assert any_broker.api("GET", f"vhosts/{vhost}")["tracing"] is False
+
+
+def test_form_warns_about_a_trailing_space(shop: Broker, admin: Client, vhost: str) -> None:
+    page = form(admin, shop, "exchange.declare", vhost=vhost).press("Declare exchange", name="refunds ")
+    assert "ends with a space" in page.text

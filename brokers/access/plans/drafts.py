@@ -24,7 +24,7 @@ from brokers.access.plans.steps import (
     explain_topic_permission_conflict,
     find_topic_permission_conflict,
 )
-from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings
+from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings, warn_about_new_names
 from brokers.access.queue_facts import QueueFacts
 from brokers.access.queue_findings import OTHER_QUEUES, QueueAudit, drop_covered_findings
 from brokers.access.records import Key, RecordKind, Records, Value
@@ -111,7 +111,7 @@ def build_plan_draft(
     digests = hash_contents_of_vhosts_to_delete(planned, state.access)
     preview = PlanPreview(
         tuple(compute_access_changes_per_user(planned, state.access, more)),
-        (*warned, *new),
+        (*warned, *warn_about_new_names(planned), *new),
         solved=solved,
         deleted=digests,
     )

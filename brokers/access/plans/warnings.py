@@ -14,6 +14,7 @@ from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.severity import RANKS, Severity
+from brokers.text.names import warn_about_hidden_characters
 from brokers.units.plurals import format_count_with_noun
 
 _ADMINISTRATOR: Final = "administrator"
@@ -164,6 +165,13 @@ def _warn_about_irreversible_changes(
     if changed:
         says = f"The old password of {format_name_list(changed)} stops working. Undo can't restore it."
         yield PlanWarning("password_changed", Severity.WARNING, says)
+
+
+def warn_about_new_names(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:
+    for step in steps:
+        is_new = step.key.kind in {RecordKind.USER, RecordKind.VHOST} and step.change.before is None
+        if is_new and (says := warn_about_hidden_characters(step.key.kind, step.key.user or step.key.vhost)):
+            yield PlanWarning("hidden_characters", Severity.WARNING, says)
 
 
 def _warn_about_zero_limits(steps: Iterable[PlannedChange]) -> Iterator[PlanWarning]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.calls import Change, OperationCalls, validate_operation_input
 from brokers.rabbitmq.operations.operation import Operation, Record, RequiredPermission, Step, describe_changed_object
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
+from brokers.text.names import warn_about_hidden_characters
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget
@@ -33,6 +34,8 @@ from dashboard.operations.queries.effects import (
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 
+_CREATING: Final = frozenset({"queue.declare", "exchange.declare", "super_stream.declare", "vhost.set", "user.set"})
+
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
@@ -48,6 +51,7 @@ class OperationResult:
     undoable: bool
     deleted: int | None = 0
     has_problems: bool = False
+    warnings: tuple[str, ...] = ()
 
 
 def preview_operation(
@@ -98,7 +102,16 @@ def run(
     detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
         detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
-    return OperationResult(done.entry_id, detail, bool(row.sealed_undo), row.deleted_messages)
+    return OperationResult(
+        done.entry_id, detail, bool(row.sealed_undo), row.deleted_messages, warnings=_warn_about_new_name(change)
+    )
+
+
+def _warn_about_new_name(change: Change) -> tuple[str, ...]:
+    if change.record is not None or change.operation.name not in _CREATING:
+        return ()
+    warning = warn_about_hidden_characters(change.operation.kind.replace("_", " "), change.object_display_name)
+    return (warning,) if warning else ()
 
 
 def fetch_current_object_state(

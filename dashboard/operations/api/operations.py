@@ -53,7 +53,7 @@ class Done(Schema):
         description="The maximum number of messages that were deleted. Null if unknown."
     )
     preview: PreviewOut | None = Field(description="Only for a dry run: what the operation would delete.")
-    warnings: list[str] = Field(description="A warning for each unknown field that was ignored.")
+    warnings: list[str] = Field(description="Ignored unknown fields, and invisible characters in a new name.")
 
 
 class Undo(OperationBody):
@@ -149,7 +149,7 @@ def _serialize_result(done: acting.OperationResult, warnings: list[str]) -> Done
         undoable=done.undoable,
         deleted_messages=done.deleted,
         preview=None,
-        warnings=warnings,
+        warnings=[*warnings, *done.warnings],
     )
 
 

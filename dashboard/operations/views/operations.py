@@ -211,6 +211,8 @@ def flash_operation_result(request: HttpRequest, broker: Broker, done: acting.Op
         messages.success(request, "Nothing was changed.")
     else:
         messages.success(request, done.detail, extra_tags=build_undo_url(broker, done))
+        for warning in done.warnings:
+            messages.warning(request, warning)
 
 
 def build_undo_url(broker: Broker, done: acting.OperationResult) -> str:
