@@ -15,7 +15,13 @@ from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import match_expression
-from brokers.rabbitmq.permissions.findings import AccessFinding, build_name_sets, format_name_list, offer_fix
+from brokers.rabbitmq.permissions.findings import (
+    TOPIC_CODES,
+    AccessFinding,
+    build_name_sets,
+    format_name_list,
+    offer_fix,
+)
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.registry.models import Broker
 from brokers.severity import Severity
@@ -43,7 +49,7 @@ def add_usage_findings(
 
     If a finding suggests a fix that would remove a permission in use, a warning is added to that finding.
     """
-    fixes = [(one.user, one.vhost) for one in findings if one.fix and one.code != "topic_slash"]
+    fixes = [(one.user, one.vhost) for one in findings if one.fix and one.code not in TOPIC_CODES]
     usages = read_activity_per_user_and_vhost(broker, fixes, now_ms - PERIOD_MS) if fixes else {}
     checked = [
         _warn_if_fix_is_unsafe(access, finding, usages.get((finding.user, finding.vhost))) for finding in findings
@@ -56,7 +62,7 @@ def add_usage_findings(
 
 
 def _warn_if_fix_is_unsafe(access: AccessIndex, finding: AccessFinding, usage: Usage | None) -> AccessFinding:
-    if usage is None or not finding.fix or finding.code == "topic_slash":
+    if usage is None or not finding.fix or finding.code in TOPIC_CODES:
         return finding
     names = sorted({use.name for use in usage.get_operations_requiring_permission(finding.permission)})
     lost = [

@@ -19,9 +19,10 @@ from brokers.access.queue_facts import QueueFacts, load_queue_facts
 from brokers.access.queue_findings import drop_covered_findings
 from brokers.access.usage_findings import add_usage_findings
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
-from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, has_full_permissions
+from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, find_typo, has_full_permissions
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
 from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
+from brokers.rabbitmq.permissions.typos import may_have_typo
 from brokers.severity import RANKS, Severity
 
 # Matches expressions with no pitfalls: anchored at the start, with no alternation or glob-style `*`.
@@ -92,13 +93,21 @@ def _audit_permission_regexes_in_vhost(
             if text and text not in EVERY_NAME:
                 alike.setdefault((permission, text), []).append(user)
     for (permission, text), users in alike.items():
-        if is_simple_regex(text) and _SOUND.fullmatch(text):
-            continue
         row = PermissionRow(users[0], vhost, **{name: text if name == permission else "" for name in PERMISSIONS})
-        for finding in audit_permissions(_build_access_index_for_one_user(index, row, text)):
+        for finding in _audit_permission_regex(index, row, permission):
             yield finding
             says = finding.says.removeprefix(users[0])
             yield from (replace(finding, user=user, says=f"{user}{says}") for user in users[1:])
+
+
+def _audit_permission_regex(index: PermissionIndex, row: PermissionRow, permission: str) -> list[AccessFinding]:
+    text = getattr(row, permission)
+    # A repair is judged by the names that the regex doesn't match, which the reduced index leaves out.
+    if may_have_typo(text) and (typo := find_typo(index.access, row, permission, index.names[row.vhost])):
+        return [typo]
+    if is_simple_regex(text) and _SOUND.fullmatch(text):
+        return []
+    return audit_permissions(_build_access_index_for_one_user(index, row, text))
 
 
 def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow, text: str) -> AccessIndex:

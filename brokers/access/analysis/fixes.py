@@ -9,7 +9,7 @@ from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
 from brokers.access.queue_findings import OTHER_QUEUES
-from brokers.rabbitmq.permissions.findings import AccessFinding
+from brokers.rabbitmq.permissions.findings import TOPIC_CODES, AccessFinding
 
 
 def get_finding_key(finding: AccessFinding | AcceptedRisk) -> tuple[str, ...]:
@@ -45,12 +45,12 @@ def build_query_string_for_fix(index: PermissionIndex, finding: AccessFinding) -
     place = {"user": finding.user, "vhost": finding.vhost}
     if finding.code == "unused_permission" and not finding.fix:
         return ""
-    if finding.code != "topic_slash" and finding.permission in PERMISSIONS and row is not None:
+    if finding.code not in TOPIC_CODES and finding.permission in PERMISSIONS and row is not None:
         now = {name: getattr(row, name) for name in PERMISSIONS}
         now |= {finding.permission: finding.fix} if finding.fix else {}
         return urlencode({"operation": "set_permissions", **place, **now})
     match finding.code:
-        case "topic_slash":
+        case code if code in TOPIC_CODES:
             rows = access.topics.get((finding.user, finding.vhost), ())
             topic = next((row for row in rows if getattr(row, finding.permission) == finding.expression), None)
             if topic is None:

@@ -12,7 +12,9 @@ import msgspec
 
 from brokers.access.analysis.expression_matches import NameMatcher
 from brokers.access.queue_findings import QueueAudit
+from brokers.rabbitmq.permissions.findings import build_name_sets
 from brokers.rabbitmq.permissions.model import AccessIndex, PermissionRow
+from brokers.rabbitmq.permissions.reach import NameSet
 from brokers.registry.models import Broker
 
 _PARTS: Final = 8
@@ -73,6 +75,11 @@ class PermissionIndex:
     def queues(self) -> Mapping[str, NameMatcher]:
         """Each vhost's queue names."""
         return {vhost: NameMatcher(self.access.queues.get(vhost, ())) for vhost in self.access.vhosts}
+
+    @cached_property
+    def names(self) -> Mapping[str, NameSet]:
+        """The queue and exchange names of each vhost that has permissions."""
+        return build_name_sets(self.access)
 
     @cached_property
     def queue_audit(self) -> QueueAudit:

@@ -12,6 +12,7 @@ from brokers.access.plans.edits import EXPRESSIONS, Edit, EditError
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.rabbitmq.errors import quote_name
 from brokers.rabbitmq.permissions.expression import LONGEST, match_expression, parse_version
+from brokers.rabbitmq.permissions.findings import suggest_valid_expression
 from brokers.rabbitmq.permissions.model import AccessIndex
 
 EVERYTHING: Final[Value] = {"configure": ".*", "write": ".*", "read": ".*"}
@@ -118,7 +119,11 @@ class _EditApplier:
         if match_expression(expression, "x", self.access.engine).invalid:
             if self.access.engine.bounded and len(expression.encode()) > LONGEST:
                 raise self.build_error(f"`{name}` is longer than RabbitMQ's limit of {LONGEST:,} characters.", name)
-            raise self.build_error(f"`{name}` {quote_name(expression)} is not a valid regular expression.", name)
+            fix = suggest_valid_expression(expression, self.access.engine)
+            advice = f" Did you mean {quote_name(fix, LONGEST)}?" if fix else ""
+            raise self.build_error(
+                f"`{name}` {quote_name(expression)} is not a valid regular expression.{advice}", name
+            )
 
     def delete_records(self, gone: Callable[[Key], bool]) -> None:
         """Delete the records whose keys match a predicate."""

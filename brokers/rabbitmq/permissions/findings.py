@@ -7,20 +7,27 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import Final
+
+import msgspec
 
 from brokers import clock
 from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.reach import TOKEN, NameSet, list_anchored_prefixes, matches_every_name
+from brokers.rabbitmq.permissions.typos import Certainty, Repair, repair_expression
 from brokers.severity import RANKS, Severity
+from brokers.text.wording import join_as_english_list
 
 PERMISSIONS: Final = ("configure", "write", "read")
+# The findings whose expression matches routing keys instead of names.
+TOPIC_CODES: Final = frozenset({"topic_slash", "topic_mistyped"})
 _PLAIN: Final = re.compile(r"[\w./:-]+")
 _GLOB: Final = re.compile(r"\^?[\w./:-]*(?<![.)\]])\*\$?")
 # Matches expressions like `^a|b$`, in which ^ anchors only the first alternative and $ only the last.
-_HALF: Final = re.compile(r"\^[^()|]*(?:(?<!\$)\|(?!\^)[^()|]*)+\$")
+_HALF: Final = re.compile(r"\^[^()|]*(?:(?<![$\\])\|(?!\^)[^()|]*)+\$")
 _GROUPS: Final = re.compile(r"(?<!\\)\((?:[^()\\]|\\.)*\)")
 # The time limit for testing one expression against all names in a vhost.
 _PATIENCE_S: Final = 1.0
@@ -60,7 +67,7 @@ class AccessFinding:
 
 def audit_permissions(access: AccessIndex) -> list[AccessFinding]:
     """Return all findings about a broker's users and permissions, most severe first."""
-    problems = [*_audit_users(access), *_audit_slashes_in_topic_permissions(access)]
+    problems = [*_audit_users(access), *_audit_topic_permissions(access)]
     names = build_name_sets(access)
     for (_, vhost), row in sorted(access.rows.items()):
         for permission in PERMISSIONS:
@@ -143,6 +150,60 @@ def _audit_expression(
     text = getattr(row, permission)
     if not text or matches_every_name(text, access.engine):
         return
+    if typo := find_typo(access, row, permission, names):
+        yield typo
+    else:
+        yield from _audit_regex_syntax(access, row, permission, names)
+
+
+def find_typo(access: AccessIndex, row: PermissionRow, permission: str, names: NameSet) -> AccessFinding | None:
+    """Return a finding with the repair, if a regex was mistyped or damaged by pasting."""
+    text = getattr(row, permission)
+    repair = _find_valid_repair(text, names, access.engine)
+    if repair is None or matches_every_name(text, access.engine):
+        return None
+    # The repair must not cause the next finding, such as a missing anchor.
+    repaired = msgspec.structs.replace(row, **{permission: repair.fix})
+    others = (
+        ()
+        if matches_every_name(repair.fix, access.engine)
+        else _audit_regex_syntax(access, repaired, permission, names)
+    )
+    fix = next((one.fix for one in others if one.fix), repair.fix)
+    before, after = names.find_reach(text), names.find_reach(fix)
+    added = sorted(after.matched - before.matched - before.undecided)
+    removed = tuple(sorted(before.matched - after.matched - after.undecided))
+    is_invalid = match_expression(text, "x", access.engine).invalid
+    says = f"{row.user} in {row.vhost}: {permission} {_describe_repair(text, repair)}"
+    if is_invalid:
+        says += " It is not a valid regular expression, so it allows nothing."
+    changes = [f"{verb} {format_name_list(found)}" for verb, found in (("allow", added), ("exclude", removed)) if found]
+    says += f" Use {_quote_regex_for_display(fix)}{' to ' if changes else ''}{' and '.join(changes)}."
+    is_sure = is_invalid or repair.certainty >= (Certainty.POSSIBLE if changes else Certainty.CERTAIN)
+    severity = Severity.WARNING if is_sure else Severity.NOTICE
+    code = "invalid" if is_invalid else "mistyped"
+    return AccessFinding(code, severity, says, row.user, row.vhost, permission, text, fix, excess=removed)
+
+
+def suggest_valid_expression(text: str, engine: Engine) -> str:
+    """Return the regex that an invalid one, such as `*.dlq`, probably stands for, or ""."""
+    repair = _find_valid_repair(text, NameSet((), engine), engine)
+    return repair.fix if repair else ""
+
+
+def _find_valid_repair(text: str, names: NameSet, engine: Engine) -> Repair | None:
+    repair = repair_expression(text, names)
+    return None if repair is None or match_expression(repair.fix, "x", engine).invalid else repair
+
+
+def _describe_repair(text: str, repair: Repair) -> str:
+    return f"{_quote_regex_for_display(text)} {join_as_english_list(repair.causes)}."
+
+
+def _audit_regex_syntax(
+    access: AccessIndex, row: PermissionRow, permission: str, names: NameSet
+) -> Iterator[AccessFinding]:
+    text = getattr(row, permission)
     where = f"{row.user} in {row.vhost}: {permission} {_quote_regex_for_display(text)}"
     template = AccessFinding("", Severity.WARNING, "", row.user, row.vhost, permission, text)
     glob_fix = f"^{_escape_dots(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
@@ -153,18 +214,20 @@ def _audit_expression(
         return
     if glob_fix:
         says = f"{where} is a wildcard, but RabbitMQ expects a regular expression."
-        yield _explain_fix(offer_fix(replace(template, code="glob", says=says), glob_fix, names))
+        yield _explain_fix(replace(template, code="glob", says=says), glob_fix, names)
     elif _HALF.fullmatch(text):
         says = f"{where} anchors only the start of the first alternative and the end of the last."
-        yield _explain_fix(offer_fix(replace(template, code="half_anchored", says=says), f"^({text[1:-1]})$", names))
+        yield _explain_fix(replace(template, code="half_anchored", says=says), f"^({text[1:-1]})$", names)
     elif (not text.startswith("^") or "|" in text) and list_anchored_prefixes(text) is None:
         yield from _audit_unanchored_expression(access, replace(template, code="unanchored"), where, names)
     yield from _audit_erlang_28_compatibility(access, template, where, names.names)
 
 
-def _explain_fix(finding: AccessFinding) -> AccessFinding:
+def _explain_fix(finding: AccessFinding, fix: str, names: NameSet) -> AccessFinding:
+    finding = offer_fix(finding, fix, names)
     if not finding.fix:
-        return replace(finding, says=f"{finding.says} No existing queue or exchange is affected.")
+        advice = f"No existing queue or exchange is affected, but {_quote_regex_for_display(fix)} is safer."
+        return replace(finding, says=f"{finding.says} {advice}")
     effect = f" to exclude {format_name_list(finding.excess)}" if finding.excess else ""
     return replace(finding, says=f"{finding.says} Use {_quote_regex_for_display(finding.fix)}{effect}.")
 
@@ -230,19 +293,25 @@ def _audit_erlang_28_compatibility(
         yield replace(template, code="upgrade", says=says)
 
 
-def _audit_slashes_in_topic_permissions(access: AccessIndex) -> Iterator[AccessFinding]:
+def _audit_topic_permissions(access: AccessIndex) -> Iterator[AccessFinding]:
+    no_names = NameSet((), access.engine)
     for (user, vhost), rows in sorted(access.topics.items()):
-        for row in rows:
-            for permission in ("write", "read"):
-                text = getattr(row, permission)
-                fix = "".join(map(_replace_slash, TOKEN.findall(text)))
-                if fix != text:
-                    says = (
-                        f"{user} in {vhost}: topic {permission} {_quote_regex_for_display(text)} contains a "
-                        "slash, but RabbitMQ converts "
-                        "slashes in MQTT topics to dots."
-                    )
-                    yield AccessFinding("topic_slash", Severity.WARNING, says, user, vhost, permission, text, fix)
+        for row, permission in product(rows, ("write", "read")):
+            text, where = getattr(row, permission), f"{user} in {vhost}: topic {permission}"
+            # Read is checked against binding keys, in which # and * are ordinary text.
+            has_binding_key = permission == "read" and re.search(r"#|\\\*", text)
+            repair = None if has_binding_key else _find_valid_repair(text, no_names, access.engine)
+            fix = "".join(map(_replace_slash, TOKEN.findall(repair.fix if repair else text)))
+            if repair:
+                says = f"{where} {_describe_repair(text, repair)} Use {_quote_regex_for_display(fix)}."
+                severity = Severity.WARNING if repair.certainty is Certainty.CERTAIN else Severity.NOTICE
+                yield AccessFinding("topic_mistyped", severity, says, user, vhost, permission, text, fix)
+            elif fix != text:
+                says = (
+                    f"{where} {_quote_regex_for_display(text)} contains a slash, but RabbitMQ converts slashes in "
+                    "MQTT topics to dots."
+                )
+                yield AccessFinding("topic_slash", Severity.WARNING, says, user, vhost, permission, text, fix)
 
 
 def _replace_slash(part: str) -> str:
@@ -263,4 +332,7 @@ def _quote_regex_for_display(expression: str) -> str:
 
     Unlike `repr`, this doesn't double backslashes, so the user can copy the regex as shown.
     """
-    return repr(expression).replace("\\\\", "\\")
+    text = repr(expression).replace("\\\\", "\\")
+    # Pages unescape a text in single quotes, which would hide a doubled backslash or an invisible character.
+    is_ambiguous = "\\\\" in expression or not expression.isprintable()
+    return f'"{text[1:-1]}"' if is_ambiguous and '"' not in text else text

@@ -30,16 +30,15 @@ WHY: Final[Mapping[str, str]] = {
     "everything": "A bug or a leaked password can destroy any message. Allow only the names that the user needs.",
     "glob": "Permissions are regular expressions, so “*” repeats the previous character. For any text, use “.*”.",
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
-    "half_anchored": (
-        "This expression can match more names than intended. To match whole names, add parentheses: "
-        "“^(orders|payments)$”."
-    ),
+    "half_anchored": "This expression can match more names than intended. Put parentheses around the alternatives.",
     "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
+    "mistyped": "RabbitMQ accepts any valid expression without a warning. The application only gets ACCESS_REFUSED.",
     "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
     "other_queues": "Configure allows deleting a queue, and read allows purging it. Limit both to the user's queues.",
     "shared_account": (
         "Give each application its own user, so that you can narrow its permissions and rotate its password separately."
     ),
+    "topic_mistyped": "A topic permission is a regular expression, and every character in it counts.",
     "topic_slash": "This expression never matches an MQTT topic.",
     "unanchored": (
         "The permission applies to every queue and exchange whose name matches the expression. Read permission "
@@ -59,9 +58,11 @@ TITLES: Final[Mapping[str, str]] = {
     "guest": "Default user",
     "half_anchored": "Partly anchored",
     "invalid": "Invalid expressions",
+    "mistyped": "Mistyped patterns",
     "no_access": "Users without access",
     "other_queues": "Access to other queues",
     "shared_account": "Shared users",
+    "topic_mistyped": "Mistyped topic patterns",
     "topic_slash": "Slashes in topics",
     "unanchored": "Not anchored",
     "unseen_user": "Users not seen",

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
+
 import pika
 import pytest
 
+from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.detection.detectors.permissions import find_permission_problems
 from brokers.usage.store import ActivityKey
 from tests.access.edits.conftest import BrokerSandbox
+from tests.access.test_typos import QUEUES, TYPOS
 from tests.access.usage.conftest import observe
 from tests.support.detectors import build_context
 
@@ -70,3 +75,39 @@ def test_respelled_pattern_resolves_nothing(any_place: BrokerSandbox) -> None:
     preview = load_plan_preview(plan)
     assert preview.solved == ()
     assert [one.says for one in preview.warnings] == [f"Remains: {user} in {vhost}: write still matches old-orders."]
+
+
+def test_repaired_typo_works_on_the_broker(place: BrokerSandbox) -> None:
+    user, vhost = place.user("billing"), place.vhost("shop")
+    for queue in QUEUES:
+        place.real.api("PUT", f"queues/{vhost}/{queue}", {"durable": True})
+    parameters = pika.URLParameters(place.real.amqp)
+    parameters.virtual_host, parameters.credentials = vhost, pika.PlainCredentials(user, "first")
+
+    def list_readable(pattern: str) -> set[str]:
+        place.permit(user, vhost, read=pattern)
+        readable = set()
+        with pika.BlockingConnection(parameters) as connection:
+            for queue in QUEUES:
+                with suppress(pika.exceptions.ChannelClosedByBroker):
+                    connection.channel().basic_get(queue)
+                    readable.add(queue)
+        return readable
+
+    for pattern, fix in TYPOS:
+        meant = {queue for queue in QUEUES if re.search(fix, queue)}
+        assert list_readable(pattern) != meant, pattern
+        assert list_readable(fix) == meant != set(), fix
+
+
+def test_plan_warns_about_typos_and_hidden_characters(any_place: BrokerSandbox) -> None:
+    user, vhost = any_place.name("billing") + " ", any_place.vhost("shop")
+    any_place.real.api("PUT", f"queues/{vhost}/orders", {"durable": True})
+    edit = {"operation": "set_permissions", "user": user, "vhost": vhost}
+    plan = any_place.plan({"operation": "add_user", "user": user}, {**edit, "read": "/^orders/"})
+    assert [one.says for one in load_plan_preview(plan).warnings] == [
+        f"The user name “{user}” ends with a space. Clients that leave it out won’t find the user.",
+        f"{user} in {vhost}: read '/^orders/' is enclosed in slashes. Use '^orders' to allow orders.",
+    ]
+    with pytest.raises(EditError, match=re.escape(r"Did you mean “^.*\.dlq$”?")):
+        any_place.plan({"operation": "add_user", "user": user}, {**edit, "read": "*.dlq"})

@@ -75,7 +75,7 @@ def test_setup_fails_on_invalid_entries(settings: Any, monkeypatch: pytest.Monke
     with pytest.raises(SystemExit, match="1"):
         call_command("prepare", stdout=output)
     assert "Broker orders was added from WARREN_BROKER_CONFIG." in output.getvalue()
-    assert 'Broker "billing" in WARREN_BROKER_CONFIG was skipped. management_url: Field required.' in output.getvalue()
+    assert 'Broker "billing" in WARREN_BROKER_CONFIG was skipped. management_url: Required.' in output.getvalue()
     assert AuditEntry.objects.filter(action="broker.add").count() == 1
     # A failed Job's log is deleted by the next attempt, so only a successful run may generate the password.
     assert not User.objects.exists()
