@@ -303,7 +303,8 @@ def test_long_messages_are_truncated(caught: CapturedRequests) -> None:
     event, post = (json.loads(body) for _, body in caught)
     assert event["payload"]["summary"] == "Critical: 10 queues"
     assert post["content"].startswith("Critical: 10 queues\r\norders_paid_in_europe_000000")
-    assert 1950 < len(post["content"]) <= 2000
+    assert len(post["content"]) <= 2000
+    assert post["content"].endswith(link)
     assert event["links"] == [{"href": link}]
 
 

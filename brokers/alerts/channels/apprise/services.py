@@ -16,20 +16,20 @@ from brokers.alerts.message import Message, get_legacy_incident_key
 class KnownService(NamedTuple):
     """A notification service that Warren supports, and its Apprise plugin.
 
-    `refuses_long_texts` means that messages must be truncated to the service's length limit.
+    `max_length` replaces Apprise's length limit for the service.
     """
 
     name: str
     module: str
     plugin: str
-    refuses_long_texts: bool = True
+    max_length: int = 0
 
 
 # Keyed by Apprise URL scheme. Every host is fixed, except for Teams workflows, whose host is validated.
 SERVICES = {
     "slack": KnownService("Slack", "slack", "NotifySlack"),
-    # Teams accepts 28 kB, but Apprise would truncate at 1,000 characters.
-    "workflows": KnownService("Microsoft Teams", "workflows", "NotifyWorkflows", refuses_long_texts=False),
+    # Teams accepts 28 kB of UTF-16, but Apprise would truncate at 1,000 characters.
+    "workflows": KnownService("Microsoft Teams", "workflows", "NotifyWorkflows", max_length=12_000),
     "pagerduty": KnownService("PagerDuty", "pagerduty", "NotifyPagerDuty"),
     "jira": KnownService("Jira Service Management", "jira", "NotifyJira"),
     "opsgenie": KnownService("Opsgenie", "opsgenie", "NotifyOpsgenie"),
@@ -121,11 +121,12 @@ def build_apprise_client(url: str, message: Message | None = None, incident: str
     if service.plugin == "NotifyPagerDuty" and not read.get("integrationkey"):
         # Apprise requires an API token, but the Events API doesn't use one.
         read["integrationkey"] = read["apikey"]
-    overflow = "truncate" if service.refuses_long_texts else "upstream"
     try:
-        notifier = plugin(**{"overflow": overflow, **read, "asset": asset, "redirect": False})
+        notifier = plugin(**{"overflow": "truncate", **read, "asset": asset, "redirect": False})
     except TypeError:  # Apprise raises this if a token is missing
         return None
+    if service.max_length:
+        notifier.body_maxlen = service.max_length
     client = apprise.Apprise(asset=asset)
     client.add(notifier)
     return client
@@ -139,7 +140,6 @@ def _add_incident_parameters(url: str, message: Message, incident: str) -> str:
             "action": "map",
             "dedup": incident,
             "source": message.broker or "Warren",
-            # The link in the text may be cut off.
             "click": message.link,
         },
         "opsgenie": alert,

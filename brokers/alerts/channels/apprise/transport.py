@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -22,6 +23,7 @@ from brokers.alerts.channels.apprise.settings import Service, describe_destinati
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.alerts.message import Message
+from brokers.alerts.shortening import iter_shorter_texts
 from brokers.outbound_proxy.adapter import ProxyError, ProxySession
 from brokers.periodic.parts import run_part
 from brokers.rabbitmq.errors import truncate_as_single_line
@@ -87,10 +89,29 @@ def _send_incident_notification(service: Service, message: Message, incident: st
             # Apprise escapes only the body. Slack reads <!channel> as a mention and <url|text> as a link.
             _add_slack_fallback_text(plugin, html.escape(title, quote=False))
             title = ""
+    if get_service_scheme(service.url) != "pagerduty":  # Its details have room for any text.
+        texts = map(_escape_mentions, iter_shorter_texts(message))
+        text = next((one for one in texts if not _is_truncated(plugin, title, one)), text)
     with record_responses(plugin) as responses:
         result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if not result:
         raise _build_delivery_error(name, result, responses)
+
+
+def _is_truncated(plugin: Any, title: str, text: str) -> bool:
+    """Return whether Apprise would cut the text. That depends on the title and on the service's escaping."""
+    from apprise.conversion import convert_between  # noqa: PLC0415 - importing Apprise is slow
+
+    target = plugin.resolve_format("text")
+    convert: Callable[[str], str] = partial(convert_between, "text", target)
+    # A service without a title field gets the title as part of the text.
+    content = {"body": convert(text), "title": title if plugin.title_maxlen > 0 else convert(title)}
+
+    def list_bodies(overflow: str) -> list[str]:
+        build = plugin._build_send_calls  # noqa: SLF001 - Apprise has no dry run
+        return [one["body"] for one in build(**content, body_format=target, body_passthrough=False, overflow=overflow)]
+
+    return plugin.overflow_mode == "truncate" and list_bodies("truncate") != list_bodies("upstream")
 
 
 def _build_delivery_error(name: str, result: Any, responses: list[requests.Response | ProxyError]) -> DeliveryError:
