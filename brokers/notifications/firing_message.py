@@ -63,7 +63,7 @@ class FiringMessageBuilder:
         message = replace(
             message,
             has_generic_note=message.note in GENERIC_NOTES,
-            incidents=(self._name_incident(first, group),),
+            incidents=(self._choose_incident(entries, group),),
             escalated=escalated,
         )
         if escalated:
@@ -190,13 +190,22 @@ class FiringMessageBuilder:
         team = own.team if row.alert_id and own.team else owners.teams.get(row.team_id)
         return Ownership(team, runbook=team.runbook) if team and team != own.team else own
 
-    def _name_incident(self, entry: Entry, group: str) -> str:
-        """Each message opens its own incident, because pagers don't page again for an incident that is already open."""
-        row, rule = entry.row, entry.evidence.rule
+    def _choose_incident(self, entries: Sequence[Entry], group: str) -> str:
+        """Return the pager's incident key. A pager adds to an open incident without paging, so news needs a new key."""
+        row, rule = entries[0].row, entries[0].evidence.rule
+        # Only a row's latest incident is sure to stay open as long as the row does.
+        if row.incidents and not any(_has_news(entry.row, self._now_ms) for entry in entries):
+            return str(row.incidents[-1])
         digest = hashlib.sha256(group.encode(errors="replace")).hexdigest()[:12]
         source = rule.pk if rule and group.startswith(f"rule:{rule.pk}:") else digest
         parts = "warren", source, row.broker_id, self._now_ms, row.team_id, row.escalation and "escalated"
         return "-".join(str(part) for part in parts if part)
+
+
+def _has_news(row: Recipient, now_ms: int) -> bool:
+    """Return whether the channel hasn't been told about the problem, or the loss, event or failure has recurred."""
+    can_recur = row.is_loss or row.is_event or bool(row.failure_group_id)
+    return row.sent_ms is None or (can_recur and row.due_ms is not None and row.due_ms <= now_ms)
 
 
 def _get_prefix(entries: Sequence[Entry], severity: str) -> str:

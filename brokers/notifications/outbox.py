@@ -35,6 +35,8 @@ def enqueue_notification(message: Message, channel_id: int, **about: object) -> 
 def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], group: str, rule: Rule | None) -> int:
     """Queue a message for the channel of `rows`, and return the number of notifications queued."""
     first = rows[0]
+    # A reminder's incident stays with the rows that opened it, and closes with them.
+    opened = set(message.incidents).difference(*(row.incidents for row in rows))
     alike = defaultdict(list)
     for row in rows:
         # The symptoms of a queue keep their own titles.
@@ -55,7 +57,7 @@ def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], gro
                     "title": title,
                     "sent_ms": message.at_ms,
                     "first_sent_ms": first_sent_ms or message.at_ms,
-                    "incidents": [*incidents, *message.incidents],
+                    "incidents": [*incidents, *opened],
                 }
                 _update_all(own, values, sent_ms=sent_ms)
                 updates.append((own, values))

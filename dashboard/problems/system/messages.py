@@ -42,7 +42,6 @@ def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: 
         rule=first.rule if first else problem.title,
         link=f"{settings.PUBLIC_URL}{reverse('pages:status')}" if settings.PUBLIC_URL else "",
         objects=(subject,),
-        # A pager doesn't page again for an incident that is already open.
         incidents=(f"warren-system-{problem.pk}-{now_ms}",),
         advice=problem.advice if with_details else "",
     )
@@ -61,7 +60,7 @@ def build_resolved_message(problem: SystemProblem, sent: Sequence[Message], now_
         at_ms=now_ms,
         lines=(line,),
         objects=(replace(sent[0].objects[0], line=line, ended_ms=problem.ended_ms),),
-        incidents=tuple(incident for message in sent for incident in message.incidents),
+        incidents=tuple(dict.fromkeys(incident for message in sent for incident in message.incidents)),
         recipients=(),
         advice="",
     )

@@ -40,6 +40,9 @@ def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
     for channel in due:
         # The details can name any broker or queue, so a team's channel gets only the title.
         message = build_firing_message(problem, first, now_ms, with_details=channel in general)
+        # A reminder reuses the pager's incident. A failing channel is reported again only if it has lost more alerts.
+        if channel.pk in latest and problem.kind != SystemProblem.Kind.CHANNEL:
+            message = replace(message, incidents=deserialize_notification(latest[channel.pk].message).incidents)
         enqueue_notification(message, channel.pk, group=problem.notification_group)
     if problem.kind == SystemProblem.Kind.CHANNEL:
         # Otherwise the previous release would report the channel again during a rolling upgrade.
