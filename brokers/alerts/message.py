@@ -35,6 +35,8 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     # A failure group's ID and masked exception. The exception is never stored: see `failure_text`.
     failure_group: int = 0
     exception: str = ""
+    # The team and the rule's labels, as they were when the channel was first notified.
+    labels: dict[str, str] = {}
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -74,6 +76,8 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     expect_link: str = ""
     # The channel could not format the full message. Never stored.
     is_simplified: bool = False
+    # The labels that all objects share.
+    labels: dict[str, str] = {}
 
     @property
     def text(self) -> str:

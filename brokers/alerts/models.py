@@ -379,6 +379,8 @@ class Recipient(models.Model):
     sent_ms = models.BigIntegerField(null=True)
     # The incidents that the notifications opened in a service such as PagerDuty.
     incidents = models.JSONField(default=list, blank=True)
+    # The labels of the first notification. See `brokers.notifications.labels`.
+    labels = models.JSONField(default=dict, blank=True, db_default=models.Value({}, models.JSONField()))
     # When the problem ended, and when the resolution was queued.
     ended_ms = models.BigIntegerField(null=True)
     closed_ms = models.BigIntegerField(null=True, db_index=True)

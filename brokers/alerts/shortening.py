@@ -18,8 +18,7 @@ _SHORTEST_LINE = 60
 
 
 def iter_shorter_texts(message: Message) -> Iterator[str]:
-    """Yield the message's whole text, and then shorter and shorter versions."""
-    yield message.text
+    """Yield shorter and shorter versions of the message's text."""
     for shorten in (_shorten_list, _drop_details, _shorten_texts, _drop_footer):
         for shorter in shorten(message):
             message = shorter

@@ -12,6 +12,7 @@ from brokers.clock import HOUR_MS
 from brokers.notifications.due_check import get_reminder_cutoff_ms
 from brokers.notifications.firing_message import FiringMessageBuilder
 from brokers.notifications.groups import get_symptom_order, group_entries
+from brokers.notifications.labels import add_labels, choose_labels
 from brokers.notifications.messages import list_source_queues
 from brokers.notifications.outbox import enqueue_firing_notification, join_notification
 from brokers.notifications.queue_incidents import NotifiedQueues
@@ -66,11 +67,18 @@ class FiringNotifier:
                 self._recipients.save()
                 rows = [entry.row for entry in batch]
                 batch.sort(key=get_symptom_order if all(row.source_queue for row in rows) else _get_order)
-                message = self._builder.build(batch, group)
+                self._label_new_rows(batch)
+                message = add_labels(self._builder.build(batch, group), rows)
                 if not enqueue_firing_notification(message, rows, group, batch[0].evidence.rule):
                     break
                 count += 1
         return count
+
+    def _label_new_rows(self, entries: Sequence[Entry]) -> None:
+        """The labels are saved together with the notification."""
+        new = [entry for entry in entries if entry.row.sent_ms is None]
+        for entry, team in zip(new, self._builder.list_teams(new), strict=True):
+            entry.row.labels = choose_labels(entry, team, self._recipients.get_open_rows(entry.evidence))
 
     def _join_incidents(self, entries: Sequence[Entry]) -> bool:
         """Add each new symptom to its queue's notification, unless it is worse. Return False after a conflict."""

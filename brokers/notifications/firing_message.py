@@ -31,6 +31,7 @@ from brokers.notifications.recipients import Entry
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from brokers.severity import ALERT_SEVERITIES, get_highest_severity
+from brokers.teams.models import Team
 from brokers.teams.ownership import Ownership
 from brokers.text import formats
 from brokers.text.wording import format_truncated_list
@@ -74,6 +75,14 @@ class FiringMessageBuilder:
             self._facts.id,
             lambda: _add_owners(message, {entry.evidence.key: self._get_ownership(entry) for entry in entries}),
             default=message,
+        )
+
+    def list_teams(self, entries: Sequence[Entry]) -> Sequence[Team | None]:
+        """Return the team that owns each entry's object, or None if there is none or the lookup fails."""
+        return OptionalText.OWNERS.build(
+            self._facts.id,
+            lambda: [self._get_ownership(entry).team for entry in entries],
+            default=[None] * len(entries),
         )
 
     def _build_detailed(self, entries: Sequence[Entry]) -> Message:

@@ -41,7 +41,7 @@ def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], gro
     for row in rows:
         # The symptoms of a queue keep their own titles.
         title = row.title if row.source_queue else message.rule
-        alike[row.sent_ms, row.first_sent_ms, tuple(row.incidents), title].append(row)
+        alike[row.sent_ms, row.first_sent_ms, tuple(row.incidents), title, tuple(row.labels.items())].append(row)
     updates = []
     try:
         with transaction.atomic():
@@ -50,7 +50,7 @@ def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], gro
             notification = enqueue_notification(
                 message, first.channel_id, group=group, broker_id=first.broker_id, rule=rule, team_id=first.team_id
             )
-            for (sent_ms, first_sent_ms, incidents, title), own in alike.items():
+            for (sent_ms, first_sent_ms, incidents, title, labels), own in alike.items():
                 values = _NOT_DUE | {
                     "notification_id": notification.pk,
                     "group": group,
@@ -58,6 +58,7 @@ def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], gro
                     "sent_ms": message.at_ms,
                     "first_sent_ms": first_sent_ms or message.at_ms,
                     "incidents": [*incidents, *opened],
+                    "labels": dict(labels),
                 }
                 _update_all(own, values, sent_ms=sent_ms)
                 updates.append((own, values))

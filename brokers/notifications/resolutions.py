@@ -17,6 +17,7 @@ from brokers.large_tables import match_unindexed
 from brokers.notifications import messages
 from brokers.notifications.due_check import get_open_recipients
 from brokers.notifications.firing import AGAIN_MS
+from brokers.notifications.labels import add_labels
 from brokers.notifications.loss_events import close_reported_incidents, get_incident_queue, select_emptied_queues
 from brokers.notifications.outbox import enqueue_resolved_notification
 from brokers.notifications.plain_message import build_plain_message
@@ -107,4 +108,4 @@ def build_resolution(
     if message is None:
         # Without the details, it is unknown whether the problems recovered.
         message = build_plain_message(Notification.Kind.RESOLVED, "Ended", first.title, first.broker.name, rows, now_ms)
-    return replace(message, incidents=tuple(incidents), still=still_count)
+    return replace(add_labels(message, rows), incidents=tuple(incidents), still=still_count)

@@ -15,7 +15,9 @@ import requests
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import send_due_notifications, send_test
+from brokers.alerts.models import Alert, Channel, Notification, Recipient, Rule
 from brokers.notifications.compose import create_due_notifications
+from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
 from tests.support.builders import make_broker
@@ -45,8 +47,20 @@ def alertmanager(receiver: Receiver, tmp_path: Path, settings: Any) -> Iterator[
     settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.0/8")
     (tmp_path / "config.yml").write_text(
         f"""
-        route: {{receiver: test, group_by: [alertname, broker], group_wait: 100ms, group_interval: 100ms}}
-        receivers: [{{name: test, webhook_configs: [{{url: "{receiver.url}"}}]}}]
+        route:
+          receiver: test
+          group_by: [alertname, broker]
+          group_wait: 100ms
+          group_interval: 100ms
+          routes:
+            - {{receiver: gold, matchers: [tier="gold"]}}
+            - {{receiver: checkout, matchers: [team="Checkout"]}}
+            - {{receiver: legacy, matchers: [team="payments"]}}
+        receivers:
+          - {{name: test, webhook_configs: &webhook [{{url: "{receiver.url}"}}]}}
+          - {{name: gold, webhook_configs: *webhook}}
+          - {{name: checkout, webhook_configs: *webhook}}
+          - {{name: legacy, webhook_configs: *webhook}}
         """
     )
     url = f"http://127.0.0.1:{free_port()}"
@@ -97,3 +111,79 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
     send_due_notifications(channel.pk)
     wait_until(lambda: get_last_notified() == {("resolved", "a"), ("resolved", "b")}, 30, "both are over")
     assert send_test(channel).detail == f"{alertmanager.removeprefix('http://')} returned 200 OK."
+
+
+def deliver(channel: Channel, alertmanager: str) -> dict[str, dict[str, str]]:
+    """Send what is due, repeat what is firing, and return the labels of Alertmanager's active alerts by object."""
+    create_due_notifications()
+    Notification.objects.exclude(next_try_ms=None).update(next_try_ms=0)
+    send_due_notifications(channel.pk)
+    active = requests.get(f"{alertmanager}/api/v2/alerts", timeout=5).json()
+    by_object = {one["labels"]["object"]: one["labels"] for one in active}
+    assert len(by_object) == len(active), "An object has two alerts."
+    return by_object
+
+
+def list_routed(receiver: Receiver, status: str) -> set[tuple[str, str]]:
+    """Return the receiver and object of each alert that Alertmanager has notified about."""
+    bodies = [request.json for request in receiver.requests]
+    alerts = [(body["receiver"], one) for body in bodies for one in body["alerts"]]
+    return {(name, one["labels"]["object"]) for name, one in alerts if one["status"] == status}
+
+
+def test_alerts_are_routed_by_team_and_rule_labels(alertmanager: str, receiver: Receiver) -> None:
+    channel = services.create_channel("prometheus", "alertmanager", {"url": alertmanager}, fallback=True)
+    Team.objects.create(name="Checkout", queues=[{"name": "orders.*"}])
+    shop, fired_ms = make_broker("shop"), time.time_ns() // 1_000_000 - 60_000
+    reserved = dict.fromkeys(("alertname", "severity", "broker", "kind", "vhost", "object", "failure_group"), "x")
+    make_alerts(make_rule("Plain"), shop, "orders.owned", "unowned", fired_ms=fired_ms)
+    make_alerts(make_rule("Gold", labels={"tier": "gold", **reserved}), shop, "orders.gold", fired_ms=fired_ms)
+    make_alerts(make_rule("Imported", labels={"team": "payments"}), shop, "orders.imported", fired_ms=fired_ms)
+
+    assert deliver(channel, alertmanager)["orders.gold"] == {
+        "alertname": "Gold",
+        "severity": "warning",
+        "broker": "shop",
+        "kind": "queue",
+        "vhost": "/",
+        "object": "orders.gold",
+        "team": "Checkout",
+        "tier": "gold",
+    }
+    routed = {("checkout", "orders.owned"), ("test", "unowned"), ("gold", "orders.gold"), ("legacy", "orders.imported")}
+    wait_until(lambda: list_routed(receiver, "firing") == routed, 30, "each route gets its alert")
+    end_alerts(*Alert.objects.all(), at_ms=time.time_ns() // 1_000_000)
+    assert deliver(channel, alertmanager) == {}
+    wait_until(lambda: list_routed(receiver, "resolved") == routed, 30, "each route gets its resolution")
+
+
+@pytest.mark.parametrize("is_from_previous_release", [False, True])
+def test_firing_alert_keeps_its_labels(alertmanager: str, is_from_previous_release: bool) -> None:
+    channel = services.create_channel("prometheus", "alertmanager", {"url": alertmanager}, fallback=True)
+    rule = make_rule(severity="critical", escalate_to=["prometheus"], escalate_after_ms=3_600_000)
+    if not is_from_previous_release:  # which sent no labels, and leaves the column at its default
+        Team.objects.create(name="Checkout", queues=[{"name": "orders.*"}])
+        Rule.objects.update(labels={"tier": "gold"})
+    shop, fired_ms = make_broker("shop"), time.time_ns() // 1_000_000 - 60_000
+    make_alerts(rule, shop, "orders.old", fired_ms=fired_ms)
+    before = deliver(channel, alertmanager)
+    assert before["orders.old"].get("team") == (None if is_from_previous_release else "Checkout")
+
+    Team.objects.all().delete()
+    Team.objects.create(name="Billing", queues=[{"name": "orders.*"}])
+    Rule.objects.update(labels={"tier": "silver"})
+    assert deliver(channel, alertmanager) == before
+    Recipient.objects.filter(escalation=True).update(due_ms=fired_ms)
+    assert deliver(channel, alertmanager) == before
+    assert Notification.objects.latest("pk").message["title"].startswith("Escalated")
+    Recipient.objects.update(sent_ms=fired_ms - 5 * 3_600_000)
+    assert deliver(channel, alertmanager) == before
+    assert Notification.objects.latest("pk").message["title"].startswith("Still firing")
+
+    Recipient.objects.update(sent_ms=fired_ms - 5 * 3_600_000)
+    make_alerts(rule, shop, "orders.new", fired_ms=fired_ms)
+    after = deliver(channel, alertmanager)
+    assert after["orders.old"] == before["orders.old"]
+    assert (after["orders.new"]["team"], after["orders.new"]["tier"]) == ("Billing", "silver")
+    end_alerts(*Alert.objects.all(), at_ms=time.time_ns() // 1_000_000)
+    assert deliver(channel, alertmanager) == {}

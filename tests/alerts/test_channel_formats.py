@@ -18,9 +18,13 @@ from brokers.alerts.channels import services
 from brokers.alerts.channels.alertmanager.transport import build_alerts
 from brokers.alerts.channels.form import FormError
 from brokers.alerts.channels.webhook.template import render_body
-from brokers.alerts.delivery import attempt_delivery, send_test
+from brokers.alerts.delivery import attempt_delivery, send_due_notifications, send_test
 from brokers.alerts.message import Message
+from brokers.notifications.compose import create_due_notifications
+from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver, mail_receiver, status
+from tests.alerts.rows import make_alerts, make_rule, make_webhook
+from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db
 NAME = "<!channel> & <https://example.org|Büro>"
@@ -110,3 +114,24 @@ def test_webhook_and_alertmanager_get_the_advice() -> None:
     assert render_body('["{{advice}}"]', message, "k") == b'["Start the consumers."]'
     [alert] = build_alerts(message, 0)
     assert alert["annotations"] == {"summary": "No consumers", "advice": message.advice, "description": message.text}
+
+
+def test_webhook_gets_the_labels_of_each_object_and_the_shared_ones() -> None:
+    Team.objects.create(name="Checkout", queues=[{"name": "orders"}])
+    make_alerts(make_rule(labels={"tier": "gold"}), make_broker("shop"), "orders", "mails")
+    template = '{"all": "{{labels}}", "text": "[{{labels}}]", "tier": "{{labels.tier}}", "team": "{{labels.team}}"}'
+    with http_receiver() as default, http_receiver() as custom:
+        channels = [
+            make_webhook("default", default.url, fallback=True),
+            make_webhook("custom", custom.url, fallback=True, settings={"template": template}),
+        ]
+        create_due_notifications()
+        for channel in channels:
+            send_due_notifications(channel.pk)
+    [payload] = (request.json for request in default.requests)
+    assert payload["labels"] == {"tier": "gold"}
+    assert {one["name"]: one["labels"] for one in payload["objects"]} == {
+        "orders": {"team": "Checkout", "tier": "gold"},
+        "mails": {"tier": "gold"},
+    }
+    assert custom.requests[0].json == {"all": {"tier": "gold"}, "text": "[tier=gold]", "tier": "gold", "team": ""}

@@ -6,6 +6,7 @@ import html
 import re
 from collections.abc import Callable
 from functools import partial
+from itertools import chain
 from typing import Any
 from urllib.parse import quote
 
@@ -89,13 +90,17 @@ def _send_incident_notification(service: Service, message: Message, incident: st
             # Apprise escapes only the body. Slack reads <!channel> as a mention and <url|text> as a link.
             _add_slack_fallback_text(plugin, html.escape(title, quote=False))
             title = ""
-    if get_service_scheme(service.url) != "pagerduty":  # Its details have room for any text.
-        texts = map(_escape_mentions, iter_shorter_texts(message))
-        text = next((one for one in texts if not _is_truncated(plugin, title, one)), text)
+    text = _fit_text(plugin, title, text, message)
     with record_responses(plugin) as responses:
         result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if not result:
         raise _build_delivery_error(name, result, responses)
+
+
+def _fit_text(plugin: Any, title: str, text: str, message: Message) -> str:
+    """Return `text` if the service accepts all of it, or else the longest version of the message that fits."""
+    texts = chain([text], map(_escape_mentions, iter_shorter_texts(message)))
+    return next((one for one in texts if not _is_truncated(plugin, title, one)), text)
 
 
 def _is_truncated(plugin: Any, title: str, text: str) -> bool:

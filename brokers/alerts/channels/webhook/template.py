@@ -16,7 +16,7 @@ import msgspec
 
 from brokers.alerts.message import Message
 
-Value: TypeAlias = str | int | float
+Value: TypeAlias = str | int | float | dict[str, str]
 
 FIELDS = (
     "title",
@@ -30,11 +30,13 @@ FIELDS = (
     "advice",
     "team",
     "runbook",
+    "labels",
+    "labels.NAME",
     "link",
     "at",
     "key",
 )
-_FIELD = re.compile(r"\{\{([^{}]{0,60})\}\}")
+_FIELD = re.compile(r"\{\{([^{}]{0,120})\}\}")
 # The maximum body size. A template that repeats `text` a thousand times is a mistake.
 _LONGEST = 256 * 1024
 _DEEPEST = 30
@@ -100,6 +102,7 @@ def _build_variables(message: Message, key: str) -> dict[str, Value]:
         "advice": message.advice,
         "team": message.team,
         "runbook": message.runbook,
+        "labels": message.labels,
         "link": message.link,
         "at": _format_timestamp(message.at_ms),
         "key": key,
@@ -131,11 +134,18 @@ def _render_value(value: Any, values: Mapping[str, Value]) -> Any:
 
 
 def _render_string(text: str, values: Mapping[str, Value]) -> str:
-    return _FIELD.sub(lambda match: str(_look_up_variable(match, values)), text)
+    return _FIELD.sub(lambda match: _format_value(_look_up_variable(match, values)), text)
+
+
+def _format_value(value: Value) -> str:
+    return ", ".join(f"{name}={text}" for name, text in value.items()) if isinstance(value, dict) else str(value)
 
 
 def _look_up_variable(match: re.Match[str], values: Mapping[str, Value]) -> Value:
     name = match[1].strip()
+    group, _, label = name.partition(".")
+    if label and isinstance(labels := values.get(group), dict):
+        return labels.get(label, "")
     if name not in values:
         raise ValueError(f"Unknown variable {{{{{name}}}}}. Use one of: {', '.join(FIELDS)}.")
     return values[name]
