@@ -46,22 +46,34 @@ def parse_networks(text: str) -> tuple[Network, ...]:
     return tuple(parsed)
 
 
-def explain_why_address_is_blocked(address: str, allowed: Sequence[Network] = ()) -> str:
-    """Return the reason an IP address is blocked, or an empty string if it is allowed."""
+def explain_why_address_is_blocked(address: str, allowed: Sequence[Network] = (), of_host: Sequence[str] = ()) -> str:
+    """Return the reason an IP address is blocked and the setting that allows it, or an empty string if it is allowed.
+
+    `of_host` has all addresses of the same host. The setting covers them too, because the receiver may use any.
+    """
     try:
         parsed = ip_address(address)
     except ValueError:
         return f"{address} is not an IP address."
+    if _is_allowed(parsed, allowed):
+        return ""
     inner = _unwrap_ipv4(parsed)
-    if any(ip.version == network.version and ip in network for ip in {parsed, inner} for network in allowed):
-        return ""
-    if _is_public(inner) and not _is_in_networks(parsed, _NEVER_PUBLIC):
-        return ""
-    return (
-        f"{address} is {_describe_address_type(inner)}. "
-        "To send notifications there, an administrator must allow its network "
-        f"in {SETTING}."
-    )
+    reason = f"{address} is {_describe_address_type(inner)}."
+    if not _can_recommend(inner):
+        return f"{reason} Use another address, or allow its network in {SETTING}."
+    blocked = [_unwrap_ipv4(ip) for ip in (parsed, *map(ip_address, of_host)) if not _is_allowed(ip, allowed)]
+    networks = dict.fromkeys([*allowed, *(ip_network(ip) for ip in blocked if _can_recommend(ip))])
+    return f"{reason} To allow it, set {SETTING}={','.join(map(str, networks))} and restart Warren."
+
+
+def _is_allowed(address: Address, allowed: Sequence[Network]) -> bool:
+    inner = _unwrap_ipv4(address)
+    is_listed = _is_in_networks(address, allowed) or _is_in_networks(inner, allowed)
+    return is_listed or (_is_public(inner) and not _is_in_networks(address, _NEVER_PUBLIC))
+
+
+def _can_recommend(address: Address) -> bool:
+    return not (address.is_link_local or address.is_multicast)
 
 
 def _unwrap_ipv4(address: Address) -> Address:

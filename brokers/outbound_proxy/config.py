@@ -28,6 +28,10 @@ class HostList:
             return any(ip_address(host) in network for network in self.networks)
         return any(f".{host.lower().rstrip('.')}".endswith(f".{domain}") for domain in self.domains)
 
+    def format_with(self, host: str) -> str:
+        """Return the value for the list's setting that also has `host`."""
+        return ",".join([*self.domains, *map(str, self.networks), host])
+
 
 @dataclass(frozen=True, slots=True)
 class OutboundProxy:
@@ -54,7 +58,7 @@ class OutboundProxy:
             return f"The proxy {self.url} requires valid credentials (HTTP {status}). Check {PROXY}."
         return (
             f"The proxy {self.url} did not connect to {host} (HTTP {status}). Check that the host is up and that the "
-            f"proxy allows the host and port, or add the host to {NO_PROXY}."
+            f"proxy allows the host and port, or set {NO_PROXY}={self.exceptions.format_with(host)} and restart Warren."
         )
 
 

@@ -49,7 +49,8 @@ def find_connection_error(destination: Destination) -> str:
         if destination.scheme.startswith("syslog"):
             check_connection(destination)
         elif destination.scheme != STDOUT:
-            outgoing.check_connection(destination.url, build_forwarding_tls_context() if destination.uses_tls else None)
+            tls = build_forwarding_tls_context() if destination.uses_tls else None
+            outgoing.check_connection(destination.url, tls, is_from_settings=True)
     except DeliveryError as error:
         return error.detail
     return ""

@@ -34,6 +34,11 @@ def test_configured_networks_are_allowed() -> None:
         assert explain_why_address_is_blocked(address, allowed)
 
 
+def test_suggested_setting_allows_all_of_a_hosts_addresses_and_no_others() -> None:
+    reason = explain_why_address_is_blocked("::1", parse_networks("10.0.0.0/8"), ["::1", "127.0.0.1", "10.1.1.1"])
+    assert reason.endswith("set WARREN_NOTIFY_NETWORKS=10.0.0.0/8,::1/128,127.0.0.1/32 and restart Warren.")
+
+
 @all_cases("text", ["localhost", "10.0.0.1/8", "10.0.0.0/40"])
 def test_invalid_network_raises_an_error(text: str) -> None:
     with pytest.raises(ValueError, match=r"^WARREN_NOTIFY_NETWORKS: .* Write networks as 10\.20\.0\.0/16"):

@@ -61,6 +61,7 @@ class ChannelKind:
       secrets must be entered again.
     - `describe` returns a one-line description of the receiver, without secrets.
     - `send` delivers a notification and returns the response, or raises DeliveryError.
+    - `check` raises DeliveryError if `send` could not reach the receiver. It must not notify anyone.
     """
 
     name: str
@@ -71,5 +72,6 @@ class ChannelKind:
     place: Callable[[Any], Hashable] = field(repr=False)
     describe: Callable[[Any], str] = field(repr=False)
     send: Callable[[Any, Message, str], str] = field(repr=False)
+    check: Callable[[Any], None] = field(repr=False)
     # The interval at which a firing alert is resent, or 0 to send it once.
     repeat_ms: int = 0

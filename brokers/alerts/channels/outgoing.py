@@ -91,9 +91,8 @@ def open_socket(host: str, port: int) -> socket.socket:
     Raises OSError, or DeliveryError if the host's IP addresses are not allowed.
     """
     addresses = resolve_host(host.strip("[]"), port, min(CONNECT_S, CALL.get_remaining_seconds()))
-    refusals = [
-        explain_why_address_is_blocked(str(address[0]), settings.WARREN_NOTIFY_NETWORKS) for _, address in addresses
-    ]
+    ips = [str(address[0]) for _, address in addresses]
+    refusals = [explain_why_address_is_blocked(ip, settings.WARREN_NOTIFY_NETWORKS, ips) for ip in ips]
     allowed = [address for address, why in zip(addresses, refusals, strict=True) if not why]
     if not allowed:
         raise DeliveryError(
@@ -101,8 +100,8 @@ def open_socket(host: str, port: int) -> socket.socket:
         )
     try:
         return connect_socket(allowed, CONNECT_S, _Socket)
-    except TimeoutError:
-        raise DeliveryError(f"The connection to {host} on port {port} timed out.") from None
+    except TimeoutError as error:
+        raise DeliveryError(f"The connection to {host} on port {port} timed out.") from error
 
 
 def build_tls_context(ca_pem: str = "") -> ssl.SSLContext:
@@ -124,12 +123,12 @@ class ReceiverResponse:
     is_web_page: bool = False
 
 
-def check_connection(url: str, tls: ssl.SSLContext | None) -> None:
-    """Connect to a URL from the environment, without sending a request. Raises DeliveryError."""
+def check_connection(url: str, tls: ssl.SSLContext | None, *, is_from_settings: bool = False) -> None:
+    """Connect to a URL like `post`, without sending a request. Raises DeliveryError."""
     parts, proxy = urlsplit(url), get_proxy_for(url)
     with enforce_request_limits(url):
         if proxy:
-            check_proxied_url(url, proxy, is_from_settings=True)
+            check_proxied_url(url, proxy, is_from_settings=is_from_settings)
         with closing(_GuardedConnection(parts.hostname or "", parts.port, tls, proxy)) as connection:
             connection.connect()
 

@@ -21,7 +21,7 @@ def check_proxied_url(url: str, proxy: OutboundProxy, *, is_from_settings: bool)
     for address in addresses:
         if is_cloud_metadata_address(address):
             raise DeliveryError(f"Nothing was sent to {host}: {address} is a cloud metadata service.", refused=True)
-        if reason := explain_why_address_is_blocked(address, settings.WARREN_NOTIFY_NETWORKS):
+        if reason := explain_why_address_is_blocked(address, settings.WARREN_NOTIFY_NETWORKS, addresses):
             raise DeliveryError(f"Nothing was sent to {host}: {reason}", refused=True)
     if is_from_settings or host in proxy.trusted_domains:
         return
@@ -30,6 +30,6 @@ def check_proxied_url(url: str, proxy: OutboundProxy, *, is_from_settings: bool)
         reason = "the URL doesn't use HTTPS" if addresses else "Warren can't resolve the name"
         raise DeliveryError(
             f"Nothing was sent to {host}: the proxy could connect to a private address, because {reason}. "
-            f"To allow this host, an administrator must add it to {TRUSTED_DOMAINS}.",
+            f"To allow this host, set {TRUSTED_DOMAINS}={proxy.trusted_domains.format_with(host)} and restart Warren.",
             refused=bool(addresses),
         )

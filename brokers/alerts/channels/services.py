@@ -45,6 +45,26 @@ def update_channel(
     return _save_channel(channel, columns, settings, by_whom)
 
 
+def check_channel(channel: Channel) -> None:
+    """Check whether an enabled channel can reach its receiver, and store a failure in `last_error`.
+
+    Nobody is notified. This takes up to ten seconds, so don't call it in a transaction.
+    """
+    if not channel.enabled:
+        return
+    try:
+        _get_channel_kind(channel).check(decrypt_settings(channel))
+    except DeliveryError as error:
+        channel.last_error = error.detail
+        Channel.objects.filter(pk=channel.pk, changed_ms=channel.changed_ms).update(last_error=error.detail)
+
+
+def list_channel_warnings(channel: Channel) -> list[str]:
+    """Return a warning if an enabled channel's last check or delivery failed."""
+    is_failing = channel.enabled and channel.last_error
+    return [f"The channel “{channel.name}” can’t send. {channel.last_error}"] if is_failing else []
+
+
 def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Settings:
     """Return a channel's settings, including secrets. Raises DeliveryError if they can't be decrypted."""
     try:

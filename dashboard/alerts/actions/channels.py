@@ -29,17 +29,21 @@ def save_channel(
 ) -> Channel:
     """Add or update a notification channel. Raises FormError if the input is invalid.
 
-    `settings` is left out of the audit log, because it contains secrets.
+    `settings` is left out of the audit log, because it contains secrets. New settings are checked after saving, and
+    so is a channel that is being enabled. If the check fails, the result's `last_error` has the reason.
     """
     action = "channel.change" if channel is not None else "channel.add"
     with act(actor, action, needs=Role.ADMINISTRATOR, subject=name, intent={"kind": kind, **(columns or {})}):
         if channel is None:
-            return services.create_channel(name, kind, settings or {}, by_whom=actor.who, **(columns or {}))
-        old_name = channel.name
-        with transaction.atomic():
-            services.update_channel(channel, settings, by_whom=actor.who, name=name, **(columns or {}))
-            team_storage.update_teams_for_renamed_channel(old_name, channel.name)
-        return channel
+            channel = services.create_channel(name, kind, settings or {}, by_whom=actor.who, **(columns or {}))
+        else:
+            old_name = channel.name
+            with transaction.atomic():
+                services.update_channel(channel, settings, by_whom=actor.who, name=name, **(columns or {}))
+                team_storage.update_teams_for_renamed_channel(old_name, channel.name)
+    if settings is not None or (columns or {}).get("enabled"):
+        services.check_channel(channel)
+    return channel
 
 
 def enable_problem_notifications(actor: Actor) -> None:

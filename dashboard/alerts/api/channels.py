@@ -14,13 +14,20 @@ from ninja import Query, Router, Status
 
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.services import get_redacted_settings
+from brokers.alerts.channels.services import get_redacted_settings, list_channel_warnings
 from brokers.alerts.models import Channel
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.alerts.actions import channels as acting
-from dashboard.alerts.api.schemas import ChannelChange, ChannelItem, ChannelTest, NewChannel, serialize_channel
+from dashboard.alerts.api.schemas import (
+    ChannelChange,
+    ChannelItem,
+    ChannelTest,
+    NewChannel,
+    SavedChannel,
+    serialize_channel,
+)
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Page, PageQuery, build_page
 from dashboard.core.config.base_path import API_ROOT
@@ -44,17 +51,20 @@ def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
 
 
 @router.post(
-    "/alerts/channels", operation_id="add_channel", response={201: ChannelItem}, summary="Add a notification channel"
+    "/alerts/channels", operation_id="add_channel", response={201: SavedChannel}, summary="Add a notification channel"
 )
-def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
-    """Add a notification channel. To check that it works, call the channel's `/test` endpoint."""
+def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[SavedChannel]:
+    """Add a notification channel. Warren connects to its receiver without notifying anyone, which can take 10 seconds.
+
+    The channel is saved even if that fails: see `warnings`. To send a notification, call its `/test` endpoint.
+    """
     columns = body.model_dump(exclude_none=True, exclude={"name", "kind", "settings"}, mode="json")
     try:
         channel = acting.save_channel(get_api_actor(request), body.name, body.kind, body.settings, columns)
     except FormError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"{API_ROOT}/alerts/channels/{channel.pk}"
-    return Status(HTTPStatus.CREATED, _serialize_channel_with_settings(channel))
+    return Status(HTTPStatus.CREATED, _serialize_saved_channel(channel))
 
 
 @router.get(
@@ -71,18 +81,18 @@ def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
 @router.patch(
     "/alerts/channels/{id:channel_id}",
     operation_id="change_channel",
-    response=ChannelItem,
+    response=SavedChannel,
     summary="Update a notification channel",
 )
-def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -> ChannelItem:
+def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -> SavedChannel:
     """Update a notification channel. If you change where it sends notifications, you must also provide its secrets
-    again.
+    again. New settings are checked as for a new channel.
     """
     channel = _get_channel_or_404(request, channel_id)
     columns = body.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
     name = body.name or channel.name
     try:
-        return _serialize_channel_with_settings(
+        return _serialize_saved_channel(
             acting.save_channel(get_api_actor(request), name, channel.kind, body.settings, columns, channel)
         )
     except FormError as error:
@@ -119,6 +129,10 @@ def _get_channel_or_404(request: HttpRequest, channel_id: int) -> Channel:
     if channel is None:
         raise Http404("Channel not found.")
     return channel
+
+
+def _serialize_saved_channel(channel: Channel) -> SavedChannel:
+    return SavedChannel(**dict(_serialize_channel_with_settings(channel)), warnings=list_channel_warnings(channel))
 
 
 def _serialize_channel_with_settings(channel: Channel) -> ChannelItem:

@@ -142,8 +142,14 @@ class ChannelItem(Schema):
     message_text: bool = Field(description="Notifications about failure groups include the masked exception.")
     least: RuleSeverity = Field(description="The minimum severity to notify.")
     last_at: Moment | None = Field(description="The time of the last delivery attempt.")
-    last_error: str = Field(description="The error from the last attempt. Empty if the notification was delivered.")
+    last_error: str = Field(description="The error from the last attempt or check. Empty if it succeeded.")
     failing_since: Moment | None
+
+
+class SavedChannel(ChannelItem):
+    """A notification channel that was just saved."""
+
+    warnings: list[str] = Field(description="Why the channel can't send, and the setting to change.")
 
 
 class NewChannel(StrictSchema):

@@ -72,7 +72,7 @@ class ChannelForm(Form):
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or Severity.NOTICE
         try:
-            acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
+            self.channel = acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:
             self.add_errors({self.settings.get(name, name): message for name, message in error.problems.items()})
         return not self.errors

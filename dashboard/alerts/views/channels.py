@@ -14,6 +14,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers import clock
 from brokers.alerts.channels.base import ChannelKind
 from brokers.alerts.channels.kinds import KINDS
+from brokers.alerts.channels.services import list_channel_warnings
 from brokers.alerts.models import Channel
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin, require_role
@@ -98,7 +99,9 @@ def _get_channel_or_404(channel_id: int) -> Channel:
 
 def _handle_channel_form(request: HttpRequest, kind: ChannelKind, channel: Channel | None) -> HttpResponse:
     form = ChannelForm(kind, channel, request.POST if request.method == "POST" else None)
-    if form.is_valid() and form.save(get_request_actor(request)):
+    if form.is_valid() and form.save(get_request_actor(request)) and form.channel:
+        for warning in list_channel_warnings(form.channel):
+            messages.warning(request, f"Saved. {warning}")
         return redirect_with_full_page_load(request, reverse("pages:alert_channels"))
     context = {"form": form, "kind": kind, "kinds": KINDS.values(), "channel": channel}
     return render(request, "alerts/channel.html", context, status=422 if form.errors else 200)

@@ -159,12 +159,12 @@ def test_page_warns_if_the_public_url_is_not_configured(admin, settings):
             assert ("WARREN_TRUSTED_ORIGINS" in get_page_text(admin.get(path, follow=True))) == warns
 
 
-def test_channels_are_added_and_tested(shop, admin):
+def test_channels_are_added_and_tested(shop, admin, refusing_url):
     for kind in ("email", "webhook", "alertmanager"):
         assert admin.get(f"/settings/notifications/new?kind={kind}").status_code == 200
     wrong = admin.post("/settings/notifications/new?kind=webhook", {"name": "", "s-url": "nowhere"})
     assert wrong.status_code == 422
-    channel = make_webhook("on-call")
+    channel = make_webhook("on-call", refusing_url)
     assert admin.get(f"/settings/notifications/{channel.pk}").status_code == 200
     admin.post(f"/settings/notifications/{channel.pk}/test")
     assert "Could not send a test to on-call" in get_page_text(admin.get("/settings/notifications"))

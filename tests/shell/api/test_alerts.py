@@ -121,9 +121,9 @@ def test_a_backtest_stores_nothing() -> None:
     assert api_for(Role.VIEWER).get("/alerts/rules")["total"] == 0
 
 
-def test_channel_secrets_are_never_returned() -> None:
+def test_channel_secrets_are_never_returned(refusing_url: str) -> None:
     administrator = api_for(Role.ADMINISTRATOR)
-    settings = {"url": "https://hooks.example.com/x", "signing_secret": "a-long-and-secret-word"}
+    settings = {"url": f"{refusing_url}/x", "signing_secret": "a-long-and-secret-word"}
     channel = send_json(
         administrator, "POST", "/alerts/channels", {"name": "on-call", "kind": "webhook", "settings": settings}, 201
     )

@@ -1,5 +1,6 @@
 """The Prometheus Alertmanager channel. Alertmanager does its own grouping, routing and silencing."""
 
+from brokers.alerts.channels.alertmanager.check import check_alertmanager
 from brokers.alerts.channels.alertmanager.settings import (
     Alertmanager,
     describe_destination,
@@ -18,5 +19,6 @@ KIND = ChannelKind(
     get_destination_of_secrets,
     describe_destination,
     send_to_alertmanager,
+    check_alertmanager,
     repeat_ms=REPEAT_MS,
 )

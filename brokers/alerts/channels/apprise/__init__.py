@@ -4,6 +4,7 @@ Apprise makes its own HTTP requests, so Warren can't block those that go to priv
 services with fixed hostnames are allowed, and redirects are disabled.
 """
 
+from brokers.alerts.channels.apprise.check import check_service
 from brokers.alerts.channels.apprise.services import SERVICES
 from brokers.alerts.channels.apprise.settings import (
     Service,
@@ -23,4 +24,5 @@ KIND = ChannelKind(
     get_destination_of_secrets,
     describe_destination,
     send_with_apprise,
+    check_service,
 )

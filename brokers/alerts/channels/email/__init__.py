@@ -1,6 +1,7 @@
 """The email channel, which sends plain text over SMTP."""
 
 from brokers.alerts.channels.base import ChannelKind
+from brokers.alerts.channels.email.check import check_email
 from brokers.alerts.channels.email.settings import (
     Email,
     describe_destination,
@@ -18,4 +19,5 @@ KIND = ChannelKind(
     get_destination_of_secrets,
     describe_destination,
     send_email,
+    check_email,
 )

@@ -1,6 +1,7 @@
 """The webhook channel, which posts JSON to a URL and can sign each request."""
 
 from brokers.alerts.channels.base import ChannelKind
+from brokers.alerts.channels.connection_check import check_url
 from brokers.alerts.channels.webhook.settings import (
     Webhook,
     describe_destination,
@@ -18,4 +19,5 @@ KIND = ChannelKind(
     get_destination_of_secrets,
     describe_destination,
     send_webhook,
+    lambda webhook: check_url(webhook.url, webhook.ca_pem),
 )
