@@ -14,7 +14,8 @@ from django.db.models import Q
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.evaluate import evaluate_samples
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule_values import MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
+from brokers.alerts.rule_values import RuleSampleReader, compute_ratios_to_usual_range
+from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import (
     RemovedObjects,
     RuleScope,
@@ -160,7 +161,7 @@ def _build_simulated_alerts(
             *(column.tolist() for column in (moment.slots, moment.before, moment.after, moment.peak)), strict=True
         ):
             if before == Stage.INACTIVE:
-                began[slot] = moment.at_ms - rule.condition.window_ms
+                began[slot] = moment.at_ms - rule.condition.peak_window_ms
             peaks[slot] = peak
             if after == Stage.FIRING:
                 fired.setdefault(slot, moment.at_ms)

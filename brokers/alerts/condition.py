@@ -19,7 +19,7 @@ Flags = NDArray[np.bool_]
 # An alert resolves after its condition has been clear for the rule's `for` duration, clamped to this range.
 SETTLES_MS, SETTLES_LONGEST_MS = 60_000, 120_000
 # Longer than the time to settle, so that one burst of normal size resolves an alert.
-LONGEST_WINDOW_MS = 300_000
+LONGEST_PEAK_WINDOW_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Condition:
     # The thresholds are multiples of the usual range: `above` of its upper bound, `below` of its lower bound.
     usual: bool = False
     # Each value is that of the busiest minute in this time, which counts toward `for_ms`.
-    window_ms: int = 0
+    peak_window_ms: int = 0
 
     def is_met(self, values: Values) -> Flags:
         """Return a mask of the values that meet the condition."""
@@ -93,11 +93,11 @@ def build_condition(rule: Rule) -> Condition:
         for_ms=rule.for_ms,
         predict_ms=rule.predict_ms,
         usual=rule.usual,
-        window_ms=get_window_ms(rule),
+        peak_window_ms=get_peak_window_ms(rule),
     )
 
 
-def get_window_ms(rule: Rule) -> int:
+def get_peak_window_ms(rule: Rule) -> int:
     """Return the time in which a rule looks for the busiest minute, or 0.
 
     A rate is zero between bursts, so the current rate alone would never resolve an alert.
@@ -105,4 +105,4 @@ def get_window_ms(rule: Rule) -> int:
     metric = get_metric_definition(Kind(rule.kind), rule.measure) if rule.usual and rule.below is not None else None
     if metric is None or not metric.unit.endswith("/s"):
         return 0
-    return min(rule.for_ms // MINUTE_MS * MINUTE_MS, LONGEST_WINDOW_MS)
+    return min(rule.for_ms // MINUTE_MS * MINUTE_MS, LONGEST_PEAK_WINDOW_MS)

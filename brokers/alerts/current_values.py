@@ -14,7 +14,8 @@ from brokers.alerts.compiled_rule import STALENESS, CompiledRule, compile_rule, 
 from brokers.alerts.models import OPEN, Alert, Watch
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.record import load_evaluation_state, to_storable_float
-from brokers.alerts.rule_values import LINE_STEP_MS, MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
+from brokers.alerts.rule_values import LINE_STEP_MS, RuleSampleReader, compute_ratios_to_usual_range
+from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import RuleScope, build_scope_matcher
 from brokers.metrics.collected import get_column_with_collected, get_value_with_collected
 from brokers.registry.models import Broker
@@ -78,7 +79,7 @@ def _read_current_metric_values(
         return np.array([broker_outages.get_downtime_seconds(snapshot.broker_id, now_ms)])
     if (kind, rule.measure) in PROBLEMS:
         return compute_problem_flags(snapshot, kind, rule.measure, slots)
-    if (rule.condition.predict_ms or rule.condition.window_ms) and len(slots):
+    if (rule.condition.predict_ms or rule.condition.peak_window_ms) and len(slots):
         # Forecasts and windows are recomputed every minute.
         moments = RuleSampleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).read_samples(rule, slots)
         return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)

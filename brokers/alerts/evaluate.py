@@ -15,7 +15,8 @@ from brokers.alerts import memory, record
 from brokers.alerts.apps import RULE_PART
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, EnabledRule, load_enabled_rules
 from brokers.alerts.models import Watch
-from brokers.alerts.rule_values import MetricSamples, RuleSampleReader
+from brokers.alerts.rule_values import RuleSampleReader
+from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import RemovedObjects, RuleMatchCache, add_out_of_scope_objects, merge_object_ids
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, advance_alert_states, create_empty_state
 from brokers.auto_scans.poll_metrics import has_collected_queues

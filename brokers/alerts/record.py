@@ -167,7 +167,7 @@ def _build_alert(broker: Broker, directory: ObjectIndex, rule: CompiledRule, slo
         slot=slot,
         vhost=subject.vhost if subject else "",
         object=subject.name if subject else broker.name,
-        began_ms=at_ms - rule.condition.window_ms,
+        began_ms=at_ms - rule.condition.peak_window_ms,
     )
 
 

@@ -6,7 +6,7 @@ which is that minute's most extreme value.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial, reduce
 
@@ -17,6 +17,7 @@ from brokers.alerts import broker_outages
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, is_alertable_metric
 from brokers.alerts.condition import Condition, Values
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
+from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import merge_object_ids
 from brokers.alerts.state_machine import COUNTS_MOST_MS, Slots
 from brokers.clock import HOUR_MS, MINUTE_MS
@@ -34,41 +35,6 @@ from brokers.usual.read import get_usual_range_for_objects
 LIVE_MS = 30_000
 # A forecast is a line fitted to the last hour, recomputed every minute.
 LINE_MS, LINE_STEP_MS = HOUR_MS, 60_000
-
-
-@dataclass(frozen=True, slots=True)
-class MetricSamples:
-    """Metric values with one row per object and one column per timestamp.
-
-    NaN means unknown. A column that is all NaN marks a gap in the data.
-    """
-
-    times_ms: NDArray[np.int64]
-    slots: Slots
-    values: Values
-
-    def __iter__(self) -> Iterator[tuple[int, Values]]:
-        for place, at_ms in enumerate(self.times_ms.tolist()):
-            yield at_ms, self.values[:, place]
-
-    @property
-    def last_known_value_at_ms(self) -> int | None:
-        """The last time at which any object had a known value."""
-        columns = np.flatnonzero(~np.isnan(self.values).all(axis=0))
-        return int(self.times_ms[columns[-1]]) if len(columns) else None
-
-    def drop_all_but_latest_sample(self) -> MetricSamples:
-        """Return a copy without the older samples, keeping the latest one and any all-NaN gap markers."""
-        if len(self.times_ms) < 2:
-            return self
-        kept = np.isnan(self.values).all(axis=0) | (self.times_ms == self.times_ms[-1])
-        return MetricSamples(self.times_ms[kept], self.slots, self.values[:, kept])
-
-    def select_objects(self, slots: Slots) -> MetricSamples:
-        """Return the samples of the given objects. `slots` holds their IDs and must be sorted."""
-        if len(slots) == len(self.slots):
-            return self
-        return MetricSamples(self.times_ms, slots, self.values[np.searchsorted(self.slots, slots)])
 
 
 @dataclass(slots=True)
@@ -126,7 +92,7 @@ class RuleSampleReader:
             return self._read_problem_flags(kind, slots, name)
         if rule.condition.predict_ms:
             return self._read_forecast(kind, slots, name, rule.condition.predict_ms)
-        if rule.condition.window_ms:
+        if rule.condition.peak_window_ms:
             return self._read_window_ratios(rule, slots)
         series = self._read.get(kind)
         if series is None or name not in series.values:
@@ -206,7 +172,7 @@ class RuleSampleReader:
         times = np.arange(self.after_ms // MINUTE_MS + 1, self.until_ms // MINUTE_MS + 1, dtype=np.int64) * MINUTE_MS
         if not len(times):
             return MetricSamples(times, slots, np.empty((len(slots), 0)))
-        starts, lead_ms = times - rule.condition.window_ms, COUNTS_MOST_MS - MINUTE_MS
+        starts, lead_ms = times - rule.condition.peak_window_ms, COUNTS_MOST_MS - MINUTE_MS
         period = int(starts[0]) - lead_ms, int(times[-1]) - 1
         series = read_metrics_by_object(
             self.broker_id, rule.scope.kind, slots.tolist(), (rule.measure,), *period, step_ms=MINUTE_MS
@@ -215,7 +181,7 @@ class RuleSampleReader:
         known = (~np.isnan(values)).astype(np.float64)
         # The rate is unknown during a gap in the data, and until the data reaches back to the window's start.
         is_covered = add_up(known, times - MINUTE_MS, times) * add_up(known, starts - lead_ms, starts + MINUTE_MS) > 0
-        offsets = range(0, rule.condition.window_ms, MINUTE_MS)
+        offsets = range(0, rule.condition.peak_window_ms, MINUTE_MS)
         busiest = reduce(np.maximum, (add_up(values, starts + ms, starts + ms + MINUTE_MS) for ms in offsets))
         rates = MetricSamples(times, slots, np.where(is_covered, busiest, np.nan))
         ratios = compute_ratios_to_usual_range(self.broker_id, rule, rates, self.after_ms, self.until_ms)
@@ -277,7 +243,7 @@ def _is_rule_based_on_stored_metrics(rule: CompiledRule) -> bool:
     return (
         name != STALENESS
         and (kind, name) not in PROBLEMS
-        and not (rule.condition.predict_ms or rule.condition.window_ms)
+        and not (rule.condition.predict_ms or rule.condition.peak_window_ms)
     )
 
 

@@ -86,10 +86,10 @@ def advance_alert_states(
     if not len(previous.slots) and not met.any():
         return replace(previous, at_ms=at_ms), None
     active = np.union1d(previous.slots, slots[met]).astype(np.uint32)
-    value = _look_up_values_by_id(active, slots, values, np.nan)
-    before = _look_up_values_by_id(active, previous.slots, previous.stages, np.int8(Stage.INACTIVE))
-    lasted = _look_up_values_by_id(active, previous.slots, previous.lasted_ms, np.int64(0))
-    known_ms = _look_up_values_by_id(active, previous.slots, previous.known_ms, np.int64(0))
+    value = look_up_values_by_id(active, slots, values, np.nan)
+    before = look_up_values_by_id(active, previous.slots, previous.stages, np.int8(Stage.INACTIVE))
+    lasted = look_up_values_by_id(active, previous.slots, previous.lasted_ms, np.int64(0))
+    known_ms = look_up_values_by_id(active, previous.slots, previous.known_ms, np.int64(0))
     is_known, holds, over = ~np.isnan(value), rule.is_met(value), rule.is_back_to_normal(value)
     # If the clock was set back, the previous value is in the future.
     passed = np.where((known_ms < at_ms) & (at_ms - known_ms <= COUNTS_MOST_MS), at_ms - known_ms, 0)
@@ -103,12 +103,12 @@ def advance_alert_states(
     # A value between the threshold and the `clear` level resets the recovery timer.
     counts = same & (((after == Stage.PENDING) & holds) | ((after == Stage.RECOVERING) & over))
     lasted = np.where(counts, lasted + passed, np.where(same & ~is_known, lasted, 0))
-    after[(after == Stage.PENDING) & holds & (lasted >= rule.for_ms - rule.window_ms)] = Stage.FIRING
+    after[(after == Stage.PENDING) & holds & (lasted >= rule.for_ms - rule.peak_window_ms)] = Stage.FIRING
     after[(after == Stage.RECOVERING) & over & (lasted >= rule.resolve_delay_ms)] = Stage.INACTIVE
     left = np.isin(active, gone) if gone is not None and len(gone) else np.zeros(len(active), np.bool_)
     after[left] = Stage.INACTIVE
 
-    peak = rule.pick_worse_values(_look_up_values_by_id(active, previous.slots, previous.peak, np.nan), value)
+    peak = rule.pick_worse_values(look_up_values_by_id(active, previous.slots, previous.peak, np.nan), value)
     lasted = np.where(after == before, lasted, 0)
     changed = after != before
     changes = (
@@ -123,7 +123,7 @@ def advance_alert_states(
     return ActiveAlerts(at_ms, active[kept], after[kept], lasted[kept], known_ms[kept], peak[kept]), changes
 
 
-def _look_up_values_by_id(chosen: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:
+def look_up_values_by_id(chosen: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:
     """Return the value for each object ID in `chosen`, or `missing` if the ID is not found.
 
     `slots` and `values` are parallel arrays of IDs and their values. Both `chosen` and `slots` must be sorted.

@@ -6,7 +6,7 @@ import math
 
 import numpy as np
 
-from brokers.alerts.condition import get_window_ms
+from brokers.alerts.condition import get_peak_window_ms
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.alerts.text.words import format_metric_value
@@ -50,7 +50,7 @@ def _get_noise_floor(rule: Rule) -> float | None:
 
 
 def _describe_window(rule: Rule) -> str:
-    window_ms = get_window_ms(rule)
+    window_ms = get_peak_window_ms(rule)
     return (
         f" The rule compares the busiest minute of the last {formats.format_duration(window_ms / 1000)}."
         if window_ms

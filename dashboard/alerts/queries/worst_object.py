@@ -11,7 +11,8 @@ from brokers.alerts.backtest import SimulatedAlert
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule_values import MetricSamples, compute_ratios_to_usual_range, read_downtime_samples
+from brokers.alerts.rule_values import compute_ratios_to_usual_range, read_downtime_samples
+from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.collected import read_metrics_with_collected
