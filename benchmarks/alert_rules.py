@@ -8,14 +8,21 @@ from __future__ import annotations
 
 import argparse
 import resource
+import statistics
+import tempfile
 import time
+from pathlib import Path
 
 import numpy as np
 from django.core.management import call_command
 
 from benchmarks.apart import set_up_django, working_folder
+from benchmarks.baseline import ROOT, add_against_argument, call_in_checkout, list_checkouts
 
 EVERY_MS = 5_000
+WINDOWS_MS = (60_000, 300_000, 900_000)
+# These fill the longest window before the first evaluation, as after a restart.
+EARLIER_POLLS = max(WINDOWS_MS) // EVERY_MS
 SINGLE_MS = 48 * 3_600_000
 MEASURES = (
     *("ready", "unacked", "consumers", "total", "growth", "publish_rate", "ack_rate", "deliver_rate"),
@@ -24,16 +31,29 @@ MEASURES = (
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_against_argument(parser)
     for name, usual in (("queues", 10_000), ("rules", 500), ("ticks", 60), ("days", 7), ("cadence", 10)):
         parser.add_argument(f"--{name}", type=int, default=usual)
 
 
 def run(options: argparse.Namespace) -> None:
     with working_folder("warren-bench-") as folder:
-        set_up_django(folder, "WARNING")
-        call_command("migrate", verbosity=0)
-        _measure_evaluation(options.queues, options.rules, options.ticks)
+        checkouts = list_checkouts(options.against, folder)
+        runs = [(f"{label}, no windows", root, False) for label, root in reversed(checkouts.items())]
+        print(f"{options.rules} rules on {options.queues:,} queues. CPU per poll, and the ratio to the first line:")
+        baseline_ms = 0.0
+        for label, root, has_windows in (*runs, ("this version, half with a window", ROOT, True)):
+            sizes = options.queues, options.rules, options.ticks
+            result = call_in_checkout(root, _measure_evaluation, tempfile.mkdtemp(dir=folder), *sizes, has_windows)
+            baseline_ms = baseline_ms or result["mean_ms"]
+            print(
+                f"  {label:<34} {result['mean_ms']:4.0f} ms ({result['mean_ms'] / baseline_ms:.2f}x); "
+                f"first poll {result['first_ms']:.0f} ms; {result['alerts']:,} alerts; process {result['memory_mb']} MB",
+                flush=True,
+            )
         if options.days:
+            set_up_django(folder, "WARNING")
+            call_command("migrate", verbosity=0)
             _measure_backtest(options.queues, options.days, options.cadence * 1000)
 
 
@@ -49,7 +69,9 @@ def _create_broker(name: str, queues: int):
     return broker
 
 
-def _measure_evaluation(queues: int, rules: int, polls: int) -> None:
+def _measure_evaluation(folder: str, queues: int, rules: int, polls: int, has_windows: bool) -> dict[str, float]:
+    set_up_django(Path(folder), "WARNING")
+    call_command("migrate", verbosity=0)
     from brokers.alerts.evaluate import evaluate_rules
     from brokers.alerts.models import Alert, Rule
     from brokers.registry.slots import ObjectIndex
@@ -69,32 +91,33 @@ def _measure_evaluation(queues: int, rules: int, polls: int) -> None:
                 above=2_000 + number * 10,
                 for_ms=60_000,
                 changed_ms=1,
+                **({"window_ms": WINDOWS_MS[number // 36 % len(WINDOWS_MS)]} if has_windows and number % 4 < 2 else {}),
             )
             for number in range(rules)
         ]
     )
-    chance, start = np.random.default_rng(1), time.time_ns() // 1_000_000 - polls * EVERY_MS
+    chance, start = np.random.default_rng(1), time.time_ns() // 1_000_000 - (EARLIER_POLLS + polls) * EVERY_MS
     ready, counted = chance.exponential(200, queues), np.zeros(queues)
     directory = ObjectIndex(broker.pk)
     directory.refresh()
     took = []
-    for poll in range(polls):
+    for poll in range(EARLIER_POLLS + polls):
         ready = np.maximum(ready + chance.normal(0, 30, queues), 0).round()
         counted = counted + chance.poisson(50, queues)
         figures = {"ready": ready, "unacked": ready / 10, "consumers": np.ones(queues), "time_lag": ready / 20}
         figures |= {"published": counted, "acknowledged": counted, "delivered": counted}
         table = Table(np.arange(queues, dtype=np.uint32), figures)
         store.save_snapshot(broker.pk, Snapshot(start + poll * EVERY_MS, {Kind.QUEUE: table}), EVERY_MS)
-        began = time.thread_time()
-        evaluate_rules(broker.pk, directory)
-        took.append((time.thread_time() - began) * 1000)
-    settled = sorted(took[polls // 3 :])
-    memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
-    print(f"{rules} rules on {queues:,} queues, {polls} ticks, {Alert.objects.count():,} alerts")
-    print(
-        f"  a tick: median {settled[len(settled) // 2]:.0f} ms, most {settled[-1]:.0f} ms; process {memory} MB",
-        flush=True,
-    )
+        if poll >= EARLIER_POLLS:
+            began = time.thread_time()
+            evaluate_rules(broker.pk, directory)
+            took.append((time.thread_time() - began) * 1000)
+    return {
+        "first_ms": took[0],
+        "mean_ms": statistics.mean(took[1:]),
+        "alerts": Alert.objects.count(),
+        "memory_mb": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024,
+    }
 
 
 def _measure_backtest(queues: int, days: int, cadence_ms: int) -> None:

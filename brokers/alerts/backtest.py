@@ -4,31 +4,39 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import reduce
 from operator import or_
 
 import numpy as np
 from django.db.models import Q
 
+from brokers.alerts.absence import find_past_absences
+from brokers.alerts.aggregation import Aggregator
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.condition import Values
 from brokers.alerts.evaluate import evaluate_samples
+from brokers.alerts.models import OnMissing
 from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.record import find_alert_object
 from brokers.alerts.rule_values import RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import (
+    FOREVER_MS,
+    RULE_SLOT,
     RemovedObjects,
     RuleScope,
     build_scope_matcher,
     find_matching_object_ids,
     find_removed_objects,
 )
-from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, create_empty_state
-from brokers.clock import HOUR_MS
+from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, Times, create_empty_state
+from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objects
+from brokers.series.metrics import Kind
 
 # Above this many objects, a coarse first pass finds the ones that could have fired.
 FEW, COARSE_MS = 250, 600_000
@@ -71,39 +79,89 @@ def run_backtest(
 ) -> list[SimulatedAlert]:
     """Return the alerts that a rule would have fired on a broker in a time range, oldest first."""
     slots = find_matching_object_ids(rule.scope, directory, existing=False)
-    gone = find_removed_objects(rule.scope.kind, directory)
+    gone = _find_times_without_objects(rule, directory, start_ms)
+    absent = find_past_absences(rule, directory, start_ms, end_ms)
     episodes: list[SimulatedAlert] = []
-    for part in _iter_candidate_objects_in_batches(rule, broker.id, slots, start_ms, end_ms):
-        changes, open_yet = _replay_history(rule, broker.id, part, gone, start_ms, end_ms)
-        episodes += _build_simulated_alerts(broker, directory, rule, changes, open_yet)
+    for part in _iter_candidate_objects_in_batches(rule, broker.id, slots, absent, start_ms, end_ms):
+        own = absent and (absent if rule.condition.sum else absent.select_objects(part))
+        active, history = create_empty_state(), []
+        read = part if rule.condition.sum else part[part != RULE_SLOT]
+        for samples in iter_past_samples(rule, broker.id, read, start_ms, end_ms):
+            active, changes = evaluate_samples(rule, samples, active, gone, own)
+            history += changes
+        episodes += _build_simulated_alerts(broker, directory, rule, history, active)
     return sorted(episodes, key=lambda episode: (episode.fired_ms, episode.slot))
 
 
-def _replay_history(
-    rule: CompiledRule, broker_id: int, slots: Slots, gone: RemovedObjects, start_ms: int, end_ms: int
-) -> tuple[list[AlertTransitions], ActiveAlerts]:
-    """Evaluate a rule on stored history. Return the state changes and the alerts that are still open.
+def iter_past_samples(
+    rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int, end_ms: int, step_ms: int = 1
+) -> Iterator[MetricSamples]:
+    """Yield the values that a rule compares, in chunks of time.
 
-    History is read in chunks. They overlap by one sample, so that missing data between two chunks is noticed.
+    The chunks overlap by one sample, so that missing data between two of them is noticed.
     """
-    active, history = create_empty_state(), []
+    aggregator = Aggregator()
+    # A sum can't be read in batches of objects.
+    if rule.condition.sum and len(slots) > FEW:
+        step_ms = max(step_ms, MINUTE_MS)
     after_ms = until_ms = start_ms
     while until_ms < end_ms:
         until_ms = min(until_ms + SPAN_MS, end_ms)
-        moments = RuleSampleReader(broker_id, after_ms, until_ms).read_samples(rule, slots)
-        active, changes = evaluate_samples(rule, moments, active, gone)
-        history += changes
-        after_ms = int(moments.times_ms[-1]) if len(moments.times_ms) else after_ms
-    return history, active
+        reader = RuleSampleReader(broker_id, after_ms, until_ms, aggregator=aggregator, step_ms=step_ms)
+        if rule.condition.is_aggregated:
+            reader.prefetch_metrics([(rule, slots)])
+        samples = reader.read_samples(rule, slots)
+        yield samples
+        after_ms = int(samples.times_ms[-1]) if len(samples.times_ms) else after_ms
+
+
+def read_aggregate_history(
+    rule: CompiledRule, broker_id: int, slot: int, start_ms: int, end_ms: int, points: int
+) -> tuple[Times, Values]:
+    """Return a rule's sum, or one object's average, for a chart. Each point is the worst value of its interval."""
+    slots = np.array([slot], np.uint32)
+    if rule.condition.sum:
+        directory = load_backtest_objects(rule.scope, broker_id, start_ms, end_ms)
+        slots = find_matching_object_ids(rule.scope, directory, existing=False)
+    step_ms = max(1, (end_ms - start_ms) // points)
+    read_step_ms = max(1, min(step_ms, rule.condition.window_ms // 10 or step_ms))
+    current = replace(rule, condition=replace(rule.condition, predict_ms=0))
+    chunks = list(iter_past_samples(current, broker_id, slots, start_ms, end_ms, read_step_ms)) if len(slots) else []
+    times_ms = np.concatenate([np.empty(0, np.int64), *(chunk.times_ms for chunk in chunks)])
+    if not len(times_ms):
+        return times_ms, np.empty(0)
+    values = np.concatenate([chunk.values[0] for chunk in chunks])
+    starts = np.flatnonzero(np.diff(times_ms // step_ms, prepend=-1))
+    pick = np.fmax if rule.condition.below is None else np.fmin
+    return np.maximum.reduceat(times_ms, starts), pick.reduceat(values, starts)
+
+
+def _find_times_without_objects(rule: CompiledRule, directory: ObjectIndex, start_ms: int) -> RemovedObjects:
+    """Return when each object didn't exist. The time before its creation matters only if missing data does."""
+    gone = find_removed_objects(rule.scope.kind, directory)
+    if not (rule.condition.acts_on_no_data or rule.condition.sum):
+        return gone
+    objects = directory.by_slot.get(rule.scope.kind, {}).values()
+    lives = [(one.slot, one.first_seen_ms, one.gone_ms or FOREVER_MS) for one in objects]
+    if rule.condition.sum and lives:
+        lives = [(RULE_SLOT, min(life[1] for life in lives), max(life[2] for life in lives))]
+    periods = [(slot, 0, first_ms) for slot, first_ms, _ in lives if first_ms > start_ms]
+    periods += [(slot, gone_ms, FOREVER_MS) for slot, _, gone_ms in lives if gone_ms < FOREVER_MS]
+    return RemovedObjects.from_periods(periods)
 
 
 def _iter_candidate_objects_in_batches(
-    rule: CompiledRule, broker_id: int, slots: Slots, start_ms: int, end_ms: int
+    rule: CompiledRule, broker_id: int, slots: Slots, absent: RemovedObjects | None, start_ms: int, end_ms: int
 ) -> Iterator[Slots]:
     """Yield the objects that could have triggered the rule, in batches."""
+    if rule.condition.sum:
+        yield slots
+        return
     is_stored = rule.measure != STALENESS and (rule.scope.kind, rule.measure) not in PROBLEMS
     if is_stored and not rule.condition.predict_ms and len(slots) > FEW:
         slots = _find_objects_that_may_trigger_rule(rule, broker_id, slots, start_ms, end_ms)
+    if absent:
+        slots = np.union1d(slots, absent.slots)
     for first in range(0, len(slots), AT_ONCE):
         yield slots[first : first + AT_ONCE]
 
@@ -130,6 +188,8 @@ def _find_objects_that_may_trigger_rule(
             extremes = MetricSamples(many.times_ms, part, high if rule.condition.below is None else low)
             low = high = compute_ratios_to_usual_range(broker_id, rule, extremes, start_ms, end_ms)
         chosen = rule.condition.can_be_met_within_range(low, high).any(axis=1)
+        if rule.condition.on_missing is OnMissing.FIRE:
+            chosen |= np.isnan(low).any(axis=1)
         for need in made_of:
             least = np.fmin.reduce(many.low[need], axis=1, initial=np.inf)
             chosen |= least < np.fmax.reduce(many.high[need], axis=1, initial=-np.inf)
@@ -144,15 +204,15 @@ def _build_simulated_alerts(
     changes: Sequence[AlertTransitions],
     open_yet: ActiveAlerts,
 ) -> Iterator[SimulatedAlert]:
-    kind = rule.scope.kind
     began: dict[int, int] = {}
     fired: dict[int, int] = {}
     over: dict[int, int] = {}
     peaks: dict[int, float] = {}
 
     def build_simulated_alert(slot: int, ended_ms: int | None) -> SimulatedAlert:
-        subject = directory.get_object(kind, slot)
-        vhost, name = (subject.vhost, subject.name) if subject else ("", broker.name)
+        kind, vhost, name = find_alert_object(broker, directory, rule.scope, slot)
+        if kind is not rule.scope.kind:
+            vhost, name = name if kind is Kind.VHOST else "", rule.scope.names.describe(f"{rule.scope.kind}s")
         return SimulatedAlert(broker.id, slot, vhost, name, began[slot], fired.pop(slot), ended_ms, peaks[slot])
 
     for moment in changes:
@@ -165,7 +225,7 @@ def _build_simulated_alerts(
             peaks[slot] = peak
             if after == Stage.FIRING:
                 fired.setdefault(slot, moment.at_ms)
-            if after == Stage.RECOVERING:
+            if after == Stage.RECOVERING and before != after:
                 over[slot] = moment.at_ms
             if after == Stage.INACTIVE and slot in fired:
                 yield build_simulated_alert(

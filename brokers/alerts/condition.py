@@ -1,4 +1,4 @@
-"""Evaluates a rule's condition on arrays of values. NaN neither triggers nor clears an alert."""
+"""Evaluates a rule's condition on arrays of values. NaN is neither met nor back to normal."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.models import Rule
+from brokers.alerts.models import OnMissing, Rule
 from brokers.clock import MINUTE_MS
 from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
@@ -41,6 +41,24 @@ class Condition:
     usual: bool = False
     # Each value is that of the busiest minute in this time, which counts toward `for_ms`.
     peak_window_ms: int = 0
+    # Each value is the average over this time.
+    window_ms: int = 0
+    # The value is the sum of all selected objects.
+    sum: bool = False
+    on_missing: OnMissing = OnMissing.KEEP
+    resolve_after_ms: int | None = None
+
+    @property
+    def is_aggregated(self) -> bool:
+        return self.sum or self.window_ms > 0
+
+    @property
+    def fires_if_gone(self) -> bool:
+        return self.on_missing in {OnMissing.FIRE_IF_GONE, OnMissing.FIRE}
+
+    @property
+    def acts_on_no_data(self) -> bool:
+        return self.on_missing in {OnMissing.RESOLVE, OnMissing.FIRE}
 
     def is_met(self, values: Values) -> Flags:
         """Return a mask of the values that meet the condition."""
@@ -81,6 +99,8 @@ class Condition:
     @property
     def resolve_delay_ms(self) -> int:
         """How long the condition must stay clear before the alert resolves. This prevents flapping."""
+        if self.resolve_after_ms is not None:
+            return self.resolve_after_ms
         return min(max(self.for_ms, SETTLES_MS), SETTLES_LONGEST_MS)
 
 
@@ -94,6 +114,10 @@ def build_condition(rule: Rule) -> Condition:
         predict_ms=rule.predict_ms,
         usual=rule.usual,
         peak_window_ms=get_peak_window_ms(rule),
+        window_ms=rule.window_ms,
+        sum=rule.sum,
+        on_missing=OnMissing(rule.on_missing),
+        resolve_after_ms=rule.resolve_after_ms,
     )
 
 
@@ -102,7 +126,9 @@ def get_peak_window_ms(rule: Rule) -> int:
 
     A rate is zero between bursts, so the current rate alone would never resolve an alert.
     """
-    metric = get_metric_definition(Kind(rule.kind), rule.measure) if rule.usual and rule.below is not None else None
+    if not rule.usual or rule.below is None or rule.window_ms:
+        return 0
+    metric = get_metric_definition(Kind(rule.kind), rule.measure)
     if metric is None or not metric.unit.endswith("/s"):
         return 0
     return min(rule.for_ms // MINUTE_MS * MINUTE_MS, LONGEST_PEAK_WINDOW_MS)

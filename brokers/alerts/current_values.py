@@ -11,12 +11,13 @@ from numpy.typing import NDArray
 
 from brokers.alerts import broker_outages
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, compile_rule, is_alertable_metric
-from brokers.alerts.models import OPEN, Alert, Watch
+from brokers.alerts.condition import build_condition
+from brokers.alerts.models import OPEN, Alert, Rule, Watch
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.record import load_evaluation_state, to_storable_float
 from brokers.alerts.rule_values import LINE_STEP_MS, RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.samples import MetricSamples
-from brokers.alerts.selection import RuleScope, build_scope_matcher
+from brokers.alerts.selection import RULE_SLOT, RuleScope, build_scope_matcher
 from brokers.metrics.collected import get_column_with_collected, get_value_with_collected
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
@@ -35,7 +36,10 @@ ScopeCache = dict[tuple[int, RuleScope], _Selection]
 
 @dataclass(frozen=True, slots=True)
 class RuleMatches:
-    """The objects that an alert rule applies to on one broker, with their current values (NaN if unknown)."""
+    """The objects that an alert rule applies to on one broker, with their current values (NaN if unknown).
+
+    A sum has one value for all objects.
+    """
 
     broker: Broker
     objects: tuple[KnownObject | None, ...]
@@ -82,7 +86,10 @@ def _read_current_metric_values(
     if (rule.condition.predict_ms or rule.condition.peak_window_ms) and len(slots):
         # Forecasts and windows are recomputed every minute.
         moments = RuleSampleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).read_samples(rule, slots)
-        return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)
+        return moments.values[:, -1] if len(moments.times_ms) else np.full(len(moments.slots), np.nan)
+    if rule.condition.is_aggregated and len(slots):
+        moments = RuleSampleReader(snapshot.broker_id, snapshot.at_ms - 1, snapshot.at_ms).read_samples(rule, slots)
+        return moments.values[:, -1] if len(moments.times_ms) else np.full(len(moments.slots), np.nan)
     table, values = snapshot.table(kind), get_column_with_collected(snapshot, kind, rule.measure)
     if not len(table.slots):  # a depth-only poll has no broker-level metrics
         return np.full(len(slots), np.nan)
@@ -104,13 +111,13 @@ def refresh_alert_values(alerts: Iterable[Alert], now_ms: int) -> None:
         if alert.state in OPEN and is_alertable_metric(Kind(alert.rule.kind), alert.rule.measure):
             groups.setdefault(alert.broker_id, {}).setdefault(alert.rule_id, []).append(alert)
     for watch in Watch.objects.filter(broker_id__in=groups):
-        _copy_running_peaks(watch, groups[watch.broker_id])
+        _copy_evaluated_values(watch, groups[watch.broker_id])
     for broker_id, by_rule in groups.items():
         reader = RuleSampleReader(broker_id, now_ms - _NOW_MS, now_ms)
         rules = [
             (compile_rule(group[0].rule), np.array([alert.slot for alert in group], np.uint32), group)
             for group in by_rule.values()
-            if group[0].rule.measure != STALENESS
+            if group[0].rule.measure != STALENESS and not group[0].rule.is_aggregated and group[-1].slot != RULE_SLOT
         ]
         reader.prefetch_metrics([(rule, slots) for rule, slots, _ in rules])
         for rule, slots, group in rules:
@@ -122,14 +129,31 @@ def refresh_alert_values(alerts: Iterable[Alert], now_ms: int) -> None:
                     alert.peak = to_storable_float(max(candidates) if rule.condition.below is None else min(candidates))
 
 
-def _copy_running_peaks(watch: Watch, by_rule: dict[int, list[Alert]]) -> None:
-    """Copy the peaks from the evaluation state. An alert's row has only the peak as of its last state change."""
+def _copy_evaluated_values(watch: Watch, by_rule: dict[int, list[Alert]]) -> None:
+    """Copy peaks, sums and averages from the evaluation state. An alert's row has those of its last state change."""
     state = load_evaluation_state(watch)
     for rule_id, alerts in by_rule.items():
-        if active := state.get((rule_id, alerts[0].rule.revision)):
+        rule = alerts[0].rule
+        if active := state.get((rule_id, rule.revision)):
             peaks = dict(zip(active.slots.tolist(), map(to_storable_float, active.peak.tolist()), strict=True))
+            met = build_condition(rule).is_met(active.value) & rule.is_aggregated
+            values = dict(zip(active.slots[met].tolist(), active.value[met].tolist(), strict=True))
             for alert in alerts:
                 alert.peak = peaks.get(alert.slot, alert.peak)
+                alert.value = values.get(alert.slot, alert.value)
+
+
+def load_aggregated_values(broker_id: int, rules: Iterable[Rule]) -> dict[tuple[int, int], float]:
+    """Return the latest sum or average of each open alert of these rules, by rule ID and object ID."""
+    keys = [(rule.pk, rule.revision) for rule in rules if rule.is_aggregated]
+    watch = Watch.objects.filter(broker_id=broker_id).first() if keys else None
+    state = load_evaluation_state(watch) if watch else {}
+    return {
+        (key[0], slot): value
+        for key in keys
+        if key in state
+        for slot, value in zip(state[key].slots.tolist(), state[key].value.tolist(), strict=True)
+    }
 
 
 def get_metric_name_to_display(measure: str) -> str:

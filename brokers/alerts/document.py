@@ -34,6 +34,7 @@ from brokers.series.metrics import Kind
 from brokers.severity import ALERT_SEVERITIES, Severity
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.units.numbers import format_number
+from brokers.units.patterns import unescape_glob
 from brokers.units.quantities import find_decimal_warning, parse_decimal_quantity
 from brokers.usual.read import has_usual_range
 
@@ -410,6 +411,8 @@ class RuleDocument(BaseModel):
             return f"{self.measure} can't be added up. Remove the sum to check each {self.kind}."
         if self.usual:
             return "A sum has no usual range. Use a fixed threshold."
+        if self.notify_owners and not unescape_glob(self.vhost):
+            return "A sum over several vhosts has no owning team. Name one vhost, or choose the channels."
         return ""
 
     def _get_notification_options_error(self) -> str:

@@ -12,6 +12,8 @@ from django.db.models import F
 
 from brokers import clock
 from brokers.alerts import memory, record
+from brokers.alerts.absence import AbsenceFinder
+from brokers.alerts.aggregation import Aggregator
 from brokers.alerts.apps import RULE_PART
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, EnabledRule, load_enabled_rules
 from brokers.alerts.models import Watch
@@ -41,6 +43,8 @@ _UNEXPECTED_ERROR = "The evaluation failed unexpectedly. See Warren’s log for 
 
 # A per-broker cache of the objects that each rule matches.
 _selections = BrokerCache(lambda _: RuleMatchCache())
+_absences = BrokerCache(AbsenceFinder)
+_aggregators: BrokerCache[Aggregator] = BrokerCache()
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +141,11 @@ def _prefetch_metrics(rules: Sequence[CompiledRule], reader: RuleSampleReader, o
     """Read the metrics of all rules together, and return the number of objects that the rules match."""
     selections = _selections[reader.broker_id]
     chosen = [(rule, selections.get_matching_object_ids(rule.scope, objects)) for rule in rules]
-    reader.prefetch_metrics(chosen)
+    if any(rule.measure != STALENESS for rule in rules):
+        # It is out of the cache while in use, so that no other thread sees it, and a failure discards it.
+        reader.aggregator = _aggregators.pop(reader.broker_id, None) or Aggregator()
+        reader.prefetch_metrics(chosen)
+        _aggregators[reader.broker_id] = reader.aggregator
     return sum(len(merge_object_ids(slots for rule, slots in chosen if rule.scope.kind is kind)) for kind in Kind)
 
 
@@ -150,21 +158,26 @@ def _evaluate_rule(
         moments = reader.read_samples(rule, slots)
     except UnknownMetricError as error:
         return _RuleResult(before, error=str(error))
-    gone = add_out_of_scope_objects(selections.get_removed_objects(rule.scope.kind, objects), before.slots, slots)
-    active, changes = evaluate_samples(rule, moments, before, gone)
+    removed = selections.get_removed_objects(rule.scope.kind, objects)
+    gone = add_out_of_scope_objects(removed, before.slots, moments.slots)
+    absent = _absences[reader.broker_id].find_absences(rule, slots, objects)
+    active, changes = evaluate_samples(rule, moments, before, gone, absent)
     return _RuleResult(active, changes, moments.last_known_value_at_ms)
 
 
 def evaluate_samples(
-    rule: CompiledRule, moments: MetricSamples, active: ActiveAlerts, gone: RemovedObjects
+    rule: CompiledRule,
+    moments: MetricSamples,
+    active: ActiveAlerts,
+    gone: RemovedObjects,
+    absent: RemovedObjects | None,
 ) -> tuple[ActiveAlerts, list[AlertTransitions]]:
     """Evaluate a rule on each sample in turn. Return the active alerts and all state changes."""
     history = []
     for at_ms, values in moments:
         if at_ms > active.at_ms:
-            active, changes = advance_alert_states(
-                rule.condition, active, at_ms, moments.slots, values, gone.get_ids_deleted_as_of(at_ms)
-            )
+            deleted = [objects.get_ids_deleted_as_of(at_ms) for objects in (gone, absent) if objects]
+            active, changes = advance_alert_states(rule.condition, active, at_ms, moments.slots, values, *deleted)
             if changes is not None:
                 history.append(changes)
     return active, history

@@ -103,6 +103,17 @@ class Rule(SelectsNames):
     def __str__(self) -> str:
         return self.name
 
+    @property
+    def is_aggregated(self) -> bool:
+        """Whether the rule compares a sum or an average, which no snapshot has."""
+        return self.sum or self.window_ms > 0
+
+    @property
+    def is_only_for_missing(self) -> bool:
+        """Whether only a missing object or value can fire the rule, because no count is below 0."""
+        fires = self.on_missing in {OnMissing.FIRE_IF_GONE, OnMissing.FIRE}
+        return fires and self.below == 0 and not ("growth" in self.measure or self.predict_ms)
+
 
 class AlertPhase(models.TextChoices):
     """The state of an alert."""

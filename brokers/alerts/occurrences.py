@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from brokers.alerts.models import Alert, Rule
+from brokers.alerts.selection import RULE_SLOT
 from brokers.problems.faults import ProblemIdentity, get_problem_code_for_alert_rule
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.slots import BATCH
@@ -14,8 +15,11 @@ from brokers.severity import RANKS
 _CONFIRMED_MS = 300_000
 
 
-def get_problem_code_for_rule(rule: Rule) -> str:
-    """Return the code for the type of problem that a rule detects."""
+def get_problem_code_for_rule(rule: Rule, slot: int) -> str:
+    """Return the code for the type of problem that a rule detects on an object."""
+    if slot == RULE_SLOT:
+        # Only the rule knows which objects this is about.
+        return f"rule.{rule.pk}"
     return get_problem_code_for_alert_rule(rule.kind, rule.measure, "above" if rule.below is None else "below")
 
 
@@ -30,7 +34,7 @@ def get_problem_identity_for_alert(alert: Alert) -> ProblemIdentity:
     The alert's rule must already be loaded.
     """
     return build_problem_identity(
-        alert.broker_id, alert.kind, alert.vhost, alert.object, get_problem_code_for_rule(alert.rule)
+        alert.broker_id, alert.kind, alert.vhost, alert.object, get_problem_code_for_rule(alert.rule, alert.slot)
     )
 
 

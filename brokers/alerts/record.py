@@ -13,11 +13,13 @@ from brokers.alerts import memory
 from brokers.alerts.compiled_rule import CompiledRule
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Watch
 from brokers.alerts.occurrences import link_alerts_to_problems
-from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Stage
+from brokers.alerts.selection import RULE_SLOT, RuleScope
+from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Missing, Stage
 from brokers.problems.endings import End, find_endings
-from brokers.registry.models import Broker
+from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import BATCH, ObjectIndex
 from brokers.series.metrics import Kind
+from brokers.units.patterns import unescape_glob
 
 _STATES = {
     Stage.INACTIVE: AlertPhase.ENDED,
@@ -27,7 +29,9 @@ _STATES = {
 }
 _STAGES = {state: stage for stage, state in _STATES.items()}
 GONE, BY_RULE, CHANGED = "gone", "rule", "changed"
-_WRITTEN = ["state", "value", "peak", "fired_ms", "ended_ms", "ended_by", "ending"]
+_WRITTEN = ["state", "value", "peak", "fired_ms", "ended_ms", "ended_by", "ending", "missing"]
+_MISSING_NAMES = {Missing.NO: "", Missing.NO_DATA: "no_data", Missing.GONE: GONE}
+_MISSING_CODES = {name: code for code, name in _MISSING_NAMES.items()}
 
 
 def load_evaluation_state(watch: Watch) -> dict[tuple[int, int], ActiveAlerts]:
@@ -51,6 +55,8 @@ def _rebuild_state_from_alerts(watch: Watch) -> dict[tuple[int, int], ActiveAler
             np.zeros(len(alerts), np.int64),
             np.full(len(alerts), watch.at_ms, np.int64),
             np.array([np.nan if alert.peak is None else alert.peak for alert in alerts], np.float64),
+            np.full(len(alerts), np.nan),
+            np.array([_MISSING_CODES[alert.missing] for alert in alerts], np.int8),
         )
         for key, alerts in by_rule.items()
     }
@@ -83,7 +89,7 @@ def save_alert_changes(
     for rule, moment in sorted(by_rule, key=lambda pair: pair[1].at_ms):
         if rule.key not in severities:
             continue
-        for slot, before, after, value, peak, gone in _iter_state_changes(moment):
+        for slot, before, after, value, peak, gone, missing in _iter_state_changes(moment):
             alert = alerts.get((rule.id, slot))
             if alert is None:
                 alert = alerts[rule.id, slot] = _build_alert(broker, directory, rule, slot, moment.at_ms)
@@ -91,12 +97,15 @@ def save_alert_changes(
                 written.append(alert)
             elif alert.pk is not None:
                 written.append(alert)
+            alert.missing = _MISSING_NAMES[Missing(missing)]
+            if after == before:
+                continue
             if after == Stage.RECOVERING:
                 over_ms[rule.id, slot] = moment.at_ms
-            ended_by = _get_reason_alert_ended(directory, rule, slot) if gone else ""
+            # An alert about a deletion recovers when another object takes over.
+            ended_by = _get_reason_alert_ended(directory, rule, slot) if gone and alert.missing != GONE else ""
             since_ms = over_ms.get((rule.id, slot)) if before == Stage.RECOVERING else None
-            if after == Stage.FIRING and alert.fired_ms is None:
-                fired.append(alert)
+            fired += [alert] if after == Stage.FIRING and alert.fired_ms is None else []
             _update_alert_state(alert, after, moment.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
             before_state = "" if before == Stage.INACTIVE else _STATES[Stage(before)]
             changes.append(
@@ -122,6 +131,7 @@ def find_alert_endings(broker: Broker, by_rule: Sequence[tuple[CompiledRule, Ale
     ended_ms: dict[tuple[int, int], int] = {}
     for rule, moment in by_rule:
         has_ended = (moment.after == Stage.INACTIVE) & (moment.before != Stage.PENDING)
+        has_ended &= (moment.missing != Missing.GONE) & (moment.slots != RULE_SLOT)
         for slot in moment.slots[has_ended].tolist():
             ended_ms.setdefault((rule.id, slot), moment.at_ms)
     if not ended_ms:
@@ -158,17 +168,22 @@ def save_rule_errors(rules: Iterable[CompiledRule], errors: dict[int, str]) -> N
 
 
 def _build_alert(broker: Broker, directory: ObjectIndex, rule: CompiledRule, slot: int, at_ms: int) -> Alert:
-    kind = rule.scope.kind
-    subject = None if kind is Kind.BROKER else directory.get_object(kind, slot)
-    return Alert(
-        rule_id=rule.id,
-        broker=broker,
-        kind=str(kind),
-        slot=slot,
-        vhost=subject.vhost if subject else "",
-        object=subject.name if subject else broker.name,
-        began_ms=at_ms - rule.condition.peak_window_ms,
-    )
+    kind, vhost, name = find_alert_object(broker, directory, rule.scope, slot)
+    began_ms = at_ms - rule.condition.peak_window_ms
+    return Alert(rule_id=rule.id, broker=broker, kind=str(kind), slot=slot, vhost=vhost, object=name, began_ms=began_ms)
+
+
+def find_alert_object(broker: Broker, directory: ObjectIndex, scope: RuleScope, slot: int) -> tuple[Kind, str, str]:
+    """Return the kind, vhost and name of what an alert is about. For a whole selection, that is its vhost or broker."""
+    if slot == RULE_SLOT and (vhost := unescape_glob(scope.vhost)):
+        return Kind.VHOST, "", vhost
+    if slot == RULE_SLOT or scope.kind is Kind.BROKER:
+        return Kind.BROKER, "", broker.name
+    if subject := directory.get_object(scope.kind, slot):
+        return scope.kind, subject.vhost, subject.name
+    # An object leaves the index soon after its deletion.
+    names = BrokerObject.objects.filter(broker=broker, kind=scope.kind, slot=slot).values_list("vhost", "name")
+    return scope.kind, *(names.first() or ("", broker.name))
 
 
 def _get_reason_alert_ended(directory: ObjectIndex, rule: CompiledRule, slot: int) -> str:
@@ -197,8 +212,16 @@ def _update_alert_state(
         alert.ended_by = ended_by
 
 
-def _iter_state_changes(changes: AlertTransitions) -> Iterable[tuple[int, int, int, float, float, bool]]:
-    columns = (changes.slots, changes.before, changes.after, changes.values, changes.peak, changes.gone)
+def _iter_state_changes(changes: AlertTransitions) -> Iterable[tuple[int, int, int, float, float, bool, int]]:
+    columns = (
+        changes.slots,
+        changes.before,
+        changes.after,
+        changes.values,
+        changes.peak,
+        changes.gone,
+        changes.missing,
+    )
     return zip(*(column.tolist() for column in columns), strict=True)
 
 

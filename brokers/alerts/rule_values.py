@@ -14,11 +14,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts import broker_outages
+from brokers.alerts.aggregation import Aggregate, Aggregator, sum_known_objects
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, is_alertable_metric
 from brokers.alerts.condition import Condition, Values
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.samples import MetricSamples
-from brokers.alerts.selection import merge_object_ids
+from brokers.alerts.selection import THE_RULE, merge_object_ids
 from brokers.alerts.state_machine import COUNTS_MOST_MS, Slots
 from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
@@ -42,7 +43,7 @@ class RuleSampleReader:
     """Reads a broker's metric samples for evaluating alert rules.
 
     The time range excludes `after_ms` and includes `until_ms`. If `one_poll` is true, only the samples from the latest
-    poll are returned.
+    poll are returned. Readers of consecutive ranges can share an `aggregator`, which saves reading each window again.
     """
 
     broker_id: int
@@ -51,22 +52,20 @@ class RuleSampleReader:
     one_poll: bool = False
     # Whether the broker has collected queues, if that is known.
     is_collecting: bool | None = None
+    aggregator: Aggregator = field(default_factory=Aggregator)
+    step_ms: int = 1
     _read: dict[Kind, SeriesByObject] = field(default_factory=dict)
+    _aggregated: dict[Aggregate, MetricSamples] = field(default_factory=dict)
 
     def prefetch_metrics(self, rules: Sequence[tuple[CompiledRule, Slots]]) -> None:
         """Load the metrics for all the given rules, with one read per kind of object."""
+        stored = [(rule, slots) for rule, slots in rules if len(slots) and _is_rule_based_on_stored_metrics(rule)]
         for kind in Kind:
-            of_kind = [
-                (rule.measure, slots)
-                for rule, slots in rules
-                if rule.scope.kind is kind
-                and _is_rule_based_on_stored_metrics(rule)
-                and len(slots)
-                and is_alertable_metric(kind, rule.measure)
-            ]
-            if of_kind:
-                slots = merge_object_ids([slots for _, slots in of_kind])
-                self._read[kind] = self._read_metrics(kind, slots, sorted({name for name, _ in of_kind}))
+            if of_kind := [(rule, slots) for rule, slots in stored if rule.scope.kind is kind]:
+                names = sorted({name for rule, _ in of_kind for name in _list_inputs(rule)})
+                self._read[kind] = self._read_metrics(kind, merge_object_ids(slots for _, slots in of_kind), names)
+        aggregated = [(rule, slots) for rule, slots in stored if rule.condition.is_aggregated]
+        self._aggregated = self._aggregate(self.aggregator, aggregated)
         # One read per metric at the start of each hour, instead of one per rule.
         usual: dict[tuple[Kind, str], list[Slots]] = {}
         for rule, slots in rules:
@@ -91,19 +90,53 @@ class RuleSampleReader:
         if (kind, name) in PROBLEMS:
             return self._read_problem_flags(kind, slots, name)
         if rule.condition.predict_ms:
-            return self._read_forecast(kind, slots, name, rule.condition.predict_ms)
+            forecast = self._read_forecast(kind, slots, name, rule.condition.predict_ms)
+            if rule.condition.sum:
+                return MetricSamples(forecast.times_ms, THE_RULE, sum_known_objects(forecast.values[None])[0])
+            return forecast
         if rule.condition.peak_window_ms:
             return self._read_window_ratios(rule, slots)
-        series = self._read.get(kind)
-        if series is None or name not in series.values:
-            series = self._read_metrics(kind, slots, [name])
-        moments = MetricSamples(
-            series.times_ms, series.slots, _pick_worst_values(rule.condition, series, name)
-        ).select_objects(slots)
+        moments = self._read_aggregate(rule, slots) if rule.condition.is_aggregated else self._read_plain(rule, slots)
         if rule.condition.usual and len(moments.times_ms):
             values = compute_ratios_to_usual_range(self.broker_id, rule, moments, self.after_ms, self.until_ms)
             moments = MetricSamples(moments.times_ms, slots, values)
         return moments.drop_all_but_latest_sample() if self.one_poll else moments
+
+    def _read_plain(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
+        series = self._get_series(rule.scope.kind, slots, [rule.measure])
+        values = _pick_worst_values(rule.condition, series, rule.measure)
+        return MetricSamples(series.times_ms, series.slots, values).select_objects(slots)
+
+    def _read_aggregate(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
+        aggregate = Aggregate.from_rule(rule)
+        samples = self._aggregated.get(aggregate) or self._aggregate(Aggregator(), [(rule, slots)])[aggregate]
+        return samples if rule.condition.sum else samples.select_objects(slots)
+
+    def _aggregate(
+        self, aggregator: Aggregator, rules: Sequence[tuple[CompiledRule, Slots]]
+    ) -> dict[Aggregate, MetricSamples]:
+        wanted = aggregator.select_rules(rules)
+        aggregator.catch_up(wanted, self.after_ms, self._read_earlier_history)
+        return {
+            aggregate: aggregator.add_samples(
+                aggregate, self._get_series(aggregate.kind, slots, aggregate.inputs), slots
+            )
+            for aggregate, slots in wanted.items()
+        }
+
+    def _read_earlier_history(
+        self, kind: Kind, slots: Slots, names: Sequence[str], after_ms: int, step_ms: int
+    ) -> SeriesByObject:
+        earlier = RuleSampleReader(
+            self.broker_id, after_ms, self.after_ms, is_collecting=self.is_collecting, step_ms=step_ms
+        )
+        return earlier._read_metrics(kind, slots, names)
+
+    def _get_series(self, kind: Kind, slots: Slots, names: Sequence[str]) -> SeriesByObject:
+        series = self._read.get(kind)
+        if series is None or not series.values.keys() >= set(names):
+            return self._read_metrics(kind, slots, names)
+        return series
 
     def _read_problem_flags(self, kind: Kind, slots: Slots, name: str) -> MetricSamples:
         """Return whether each object has the named problem in the latest poll.
@@ -151,7 +184,7 @@ class RuleSampleReader:
             names,
             self.after_ms,
             self.until_ms,
-            step_ms=1,
+            step_ms=self.step_ms,
             is_collecting=self.is_collecting,
         )
         series = ask(context_ms=LIVE_MS) if live else ask()
@@ -243,8 +276,13 @@ def _is_rule_based_on_stored_metrics(rule: CompiledRule) -> bool:
     return (
         name != STALENESS
         and (kind, name) not in PROBLEMS
+        and is_alertable_metric(kind, name)
         and not (rule.condition.predict_ms or rule.condition.peak_window_ms)
     )
+
+
+def _list_inputs(rule: CompiledRule) -> tuple[str, ...]:
+    return Aggregate.from_rule(rule).inputs if rule.condition.is_aggregated else (rule.measure,)
 
 
 def _pick_worst_values(rule: Condition, series: SeriesByObject, name: str) -> Values:

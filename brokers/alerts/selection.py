@@ -21,6 +21,10 @@ from brokers.series.metrics import Kind
 
 # The broker itself has no slot in the registry.
 _THE_BROKER: Slots = np.zeros(1, np.uint32)
+# Stands for the selection as a whole: its sum, or a name that never existed. No object has an ID this high.
+RULE_SLOT = 2**31 - 1
+THE_RULE: Slots = np.array([RULE_SLOT], np.uint32)
+FOREVER_MS = 2**63 - 1
 _EVERYTHING = NameSelection()
 
 
@@ -104,14 +108,29 @@ def is_dead_letter_queue(queue: KnownObject) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class RemovedObjects:
-    """Deleted objects and their deletion times in Unix milliseconds."""
+    """Objects that don't exist from `since_ms` on, or only until `until_ms`. An object can be listed several times."""
 
     slots: Slots
     since_ms: NDArray[np.int64]
+    until_ms: NDArray[np.int64] | None = None
+
+    @classmethod
+    def from_periods(cls, periods: Sequence[tuple[int, int, int]]) -> RemovedObjects:
+        """Take each period as an object ID, a start and an end."""
+        slots, since_ms, until_ms = np.array(periods, np.int64).reshape(-1, 3).T
+        return cls(slots.astype(np.uint32), since_ms, until_ms)
 
     def get_ids_deleted_as_of(self, moment_ms: int) -> Slots:
-        """Return the IDs of the objects that had been deleted by the given time."""
-        return self.slots[self.since_ms <= moment_ms]
+        """Return the IDs of the objects that didn't exist at the given time."""
+        if self.until_ms is None:
+            return self.slots[self.since_ms <= moment_ms]
+        return self.slots[(self.since_ms <= moment_ms) & (moment_ms < self.until_ms)]
+
+    def select_objects(self, slots: Slots) -> RemovedObjects:
+        kept = np.isin(self.slots, slots)
+        return RemovedObjects(
+            self.slots[kept], self.since_ms[kept], None if self.until_ms is None else self.until_ms[kept]
+        )
 
 
 def add_out_of_scope_objects(gone: RemovedObjects, active: Slots, watched: Slots) -> RemovedObjects:

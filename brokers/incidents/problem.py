@@ -52,6 +52,10 @@ class AlertReport(NamedTuple):
     fired_ms: int | None
     acknowledged_ms: int | None
     cause: str
+    # As in `Alert`.
+    missing: str = ""
+    # The latest sum or average, if the rule has one.
+    aggregate: float | None = None
 
     @property
     def is_pending(self) -> bool:

@@ -11,6 +11,7 @@ from django.db.models import Q, QuerySet
 from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.alerts.causes import find_suppressed_alerts
+from brokers.alerts.current_values import load_aggregated_values
 from brokers.alerts.models import OPEN, Alert, Rule
 from brokers.alerts.occurrences import build_problem_identity, get_problem_code_for_rule
 from brokers.detection.detector import Schedule
@@ -94,20 +95,20 @@ def iter_open_alerts(
     alerts = Alert.objects.filter(broker_id=broker_id, state__in=OPEN)
     if selection.kind:
         alerts = alerts.filter(kind=selection.kind, **({"object": selection.name} if selection.name else {}))
-    rows = list(alerts.values_list(*_ALERT_COLUMNS, "acknowledged_ms"))
+    rows = list(alerts.values_list(*_ALERT_COLUMNS, "acknowledged_ms", "missing"))
     if not rows:
         return
     rules = Rule.objects.in_bulk({row[4] for row in rows})
-    codes = {rule_id: get_problem_code_for_rule(rule) for rule_id, rule in rules.items()}
+    aggregated = load_aggregated_values(broker_id, rules.values())
     # An alert is not suppressed by a cause that the user can't see.
     causes = find_suppressed_alerts([broker_id]) if visibility.sees("") else {}
-    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, acked_ms in rows:
+    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, acked_ms, missing in rows:
         if (rule := rules.get(rule_id)) is None:  # deleted just now
             continue
-        fault = build_problem_identity(broker_id, kind, vhost, name, codes[rule_id])
+        fault = build_problem_identity(broker_id, kind, vhost, name, get_problem_code_for_rule(rule, slot))
         if visibility.sees(fault.vhost) and selection.includes(fault):
-            cause = causes.get(alert_id, "")
-            yield fault, AlertReport(alert_id, rule, slot, state, severity, began_ms, fired_ms, acked_ms, cause)
+            details = causes.get(alert_id, ""), missing, aggregated.get((rule_id, slot))
+            yield fault, AlertReport(alert_id, rule, slot, state, severity, began_ms, fired_ms, acked_ms, *details)
 
 
 def iter_stored_problems(

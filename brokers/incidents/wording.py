@@ -8,9 +8,11 @@ from functools import partial
 from django.urls import reverse
 
 from brokers.alerts.current_values import get_current_value, get_metric_name_to_display
+from brokers.alerts.models import AlertPhase
 from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.text.effective_threshold import describe_effective_threshold
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration, format_current_metric_value
+from brokers.alerts.text.words import describe_missing, describe_selection
 from brokers.detection.registry import get_detectors
 from brokers.health.broker_facts import BrokerFacts
 from brokers.health.nodes import build_node_name_shortener
@@ -44,7 +46,7 @@ def describe_problem(facts: BrokerFacts, problem: Problem, occurrence: Occurrenc
     if alert is None:
         return title, detail
     detail = detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
-    if alert.rule.measure in _THRESHOLD_METRICS:
+    if alert.rule.measure in _THRESHOLD_METRICS or alert.missing:
         detail += f" {_describe_alert(facts, problem, alert)}"
     return problem.title, detail
 
@@ -76,12 +78,20 @@ def get_advice(problem: Problem) -> str:
 def _describe_alert(facts: BrokerFacts, problem: Problem, alert: AlertReport) -> str:
     rule = alert.rule
     condition = describe_condition_with_duration(rule)
+    if alert.missing and alert.state != AlertPhase.RECOVERING:
+        condition = describe_missing(rule, alert.slot, alert.missing)
+    elif rule.sum:
+        condition += f", across {describe_selection(rule)}"
     parts = [f"{condition[:1].upper()}{condition[1:]}."]
     if threshold := describe_effective_threshold(rule, facts.id, alert.slot, facts.at_ms or 0):
         parts.append(threshold)
-    value = get_current_value(facts.snapshot, Kind(rule.kind), alert.slot, get_metric_name_to_display(rule.measure))
+    if rule.is_aggregated:
+        value = math.nan if alert.aggregate is None else alert.aggregate
+    else:
+        value = get_current_value(facts.snapshot, Kind(rule.kind), alert.slot, get_metric_name_to_display(rule.measure))
     if facts.has_fresh_data and not math.isnan(value) and (text := format_current_metric_value(rule, value)):
-        parts.append(f"{format_quantity(value, 'message')} ready." if rule.states else f"Current value: {text}.")
+        label = "Current average" if rule.window_ms else "Current value"
+        parts.append(f"{format_quantity(value, 'message')} ready." if rule.states else f"{label}: {text}.")
     if problem.status is ProblemStatus.SUPPRESSED and alert.cause:
         parts.append(f"Suppressed by “{alert.cause}”.")
     return " ".join(parts)

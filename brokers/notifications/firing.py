@@ -155,7 +155,7 @@ class FiringNotifier:
     def _find_hold(self, entry: Entry) -> tuple[str, str]:
         """Return why a due recipient is not notified, and the title of what it got instead."""
         row, evidence = entry
-        if (alert := evidence.alert) and alert.rule.measure in OF_A_QUEUE:
+        if (alert := evidence.alert) and alert.rule.measure in OF_A_QUEUE and not alert.missing:
             fields = {"slot": alert.slot, "severity": alert.severity, "began_ms": alert.began_ms}
             if self._recurrences.find_mute_for_alert(
                 Alert(rule=alert.rule, broker_id=self._broker_id, kind=row.kind, **fields)

@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 
 from brokers.alerts.compiled_rule import STALENESS
-from brokers.alerts.models import Rule
+from brokers.alerts.models import OnMissing, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import build_scope
 from brokers.alerts.text import words
@@ -39,6 +39,8 @@ _TITLES = {
     "processes_share": "Erlang process usage",
 }
 
+_MISSING: dict[str, str] = {OnMissing.FIRE_IF_GONE: "gone", OnMissing.FIRE: "gone or without data"}
+
 
 @dataclass(frozen=True, slots=True)
 class ConditionText:
@@ -57,21 +59,29 @@ def format_rule_condition(rule: Rule) -> ConditionText:
     seconds = rule.for_ms / 1000
     if rule.measure == STALENESS:
         return ConditionText("No response from broker", formats.format_duration((rule.above or 0) + seconds))
-    test = _get_problem_title(rule) or (
-        describe_condition(rule) if rule.states or has_boolean_metric(rule) else _format_comparison(rule)
-    )
+    test = _get_problem_title(rule) or (_format_comparison(rule) if _has_threshold(rule) else describe_condition(rule))
+    test += _describe_missing_option(rule)
     return ConditionText(
         f"{test[:1].upper()}{test[1:]}", formats.format_duration(seconds) if seconds else "", describe_noise_floor(rule)
     )
 
 
+def _has_threshold(rule: Rule) -> bool:
+    return not (rule.states or has_boolean_metric(rule) or rule.is_only_for_missing)
+
+
+def _describe_missing_option(rule: Rule) -> str:
+    return "" if rule.is_only_for_missing or rule.on_missing not in _MISSING else f", or {_MISSING[rule.on_missing]}"
+
+
 def _format_comparison(rule: Rule) -> str:
-    title = _TITLES.get(rule.measure) or words.get_metric_label_for_sentence(rule)
+    label = _TITLES.get(rule.measure) or words.get_metric_label_for_sentence(rule)
+    title = words.describe_compared_metric(rule, label)
     if rule.predict_ms:
         title += f" ({formats.format_duration(rule.predict_ms / 1000)} forecast)"
     operator, threshold = (">", rule.above) if rule.above is not None else ("<", rule.below or 0)
     value = words.format_value_or_threshold(rule, threshold)
-    if title.endswith(" messages"):
+    if label.endswith(" messages"):
         value = value.removesuffix(" messages").removesuffix(" message")
     return f"{title} {operator} {value}{' of the disk alarm limit' if rule.measure == 'disk_margin' else ''}"
 
@@ -104,10 +114,14 @@ def describe_rule_settings(rule: Rule) -> str:
     """Describe all of a rule's settings in one line."""
     notified = [*(["the owning team"] if rule.notify_owners else []), *rule.notify]
     delay = formats.format_duration(rule.escalate_after_ms / 1000)
+    condition = describe_condition_with_duration(rule) + _describe_missing_option(rule)
     parts = [
-        f"“{format_display_name(rule.name)}”: {describe_condition_with_duration(rule)}, on {describe_rule_scope(rule)}",
+        f"“{format_display_name(rule.name)}”: {condition}, on {describe_rule_scope(rule)}",
         f"resolves at {words.format_value_or_threshold(rule, rule.clear)}" if rule.clear is not None else "",
+        _describe_resolve_delay(rule),
+        "resolves without data" if rule.on_missing == OnMissing.RESOLVE else "",
         rule.severity,
+        f"labels {', '.join(f'{name}={value}' for name, value in rule.labels.items())}" if rule.labels else "",
         f"notifies {', '.join(notified)}" if notified else "notifies the fallback channels",
         f"escalates to {', '.join(rule.escalate_to)} after {delay}" if rule.escalate_to else "",
         "" if rule.mute_recurring else "recurring alerts are not muted",
@@ -115,6 +129,13 @@ def describe_rule_settings(rule: Rule) -> str:
         "" if rule.enabled else "disabled",
     ]
     return "; ".join(filter(None, parts))
+
+
+def _describe_resolve_delay(rule: Rule) -> str:
+    if rule.resolve_after_ms is None:
+        return ""
+    delay = formats.format_duration(rule.resolve_after_ms / 1000)
+    return f"resolves after {delay}" if rule.resolve_after_ms else "resolves immediately"
 
 
 def describe_condition_with_duration(rule: Rule) -> str:
@@ -129,7 +150,9 @@ def describe_condition(rule: Rule) -> str:
     """Describe a rule's condition, such as `node down` or `disk free below 5 GiB within 24 h`."""
     if rule.measure == STALENESS:
         return words.describe_measured_value(rule, rule.above)
-    name = words.get_metric_label_for_sentence(rule)
+    if rule.is_only_for_missing:
+        return f"{rule.kind} {_MISSING[rule.on_missing]}"
+    name = words.describe_compared_metric(rule)
     if has_boolean_metric(rule):
         phrases = {("running", False): "node down", ("running", True): "node running"}
         return phrases.get((rule.measure, rule.below is None), name if rule.below is None else f"no {name}")
@@ -141,7 +164,7 @@ def describe_condition(rule: Rule) -> str:
 
 def has_boolean_metric(rule: Rule) -> bool:
     spec = get_metric_definition(Kind(rule.kind), rule.measure)
-    return (Kind(rule.kind), rule.measure) in PROBLEMS or (spec is not None and spec.unit == "flag")
+    return (Kind(rule.kind), rule.measure) in PROBLEMS or (spec is not None and spec.unit == "flag" and not rule.sum)
 
 
 def format_alert_value(rule: Rule, value: float) -> str:
@@ -153,9 +176,9 @@ def format_alert_value(rule: Rule, value: float) -> str:
 
 
 def format_current_metric_value(rule: Rule, value: float) -> str:
-    """Format a result of `get_current_value`, which is never a multiple of the usual range."""
+    """Format an alert's current value. Only an average is a multiple of the usual range."""
     return (
         words.format_metric_value(rule, value)
-        if rule.usual and not math.isnan(value)
+        if rule.usual and not rule.window_ms and not math.isnan(value)
         else format_alert_value(rule, value)
     )

@@ -5,11 +5,13 @@ from __future__ import annotations
 import math
 
 from brokers.alerts.models import Alert, Rule
+from brokers.alerts.selection import RULE_SLOT
 from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from brokers.text import formats
 from brokers.units.numbers import format_number
+from brokers.units.patterns import unescape_glob
 
 # Larger values mean "never", because infinity can't be stored in the database.
 _NEVER = 1e299
@@ -71,11 +73,11 @@ def describe_measured_value(rule: Rule, value: float | None) -> str:
     """Describe the measured value, such as `no consumers` or `no response for 3 min`."""
     if rule.kind == Kind.BROKER and rule.measure == "staleness":
         return f"no response for {formats.format_duration(value)}" if value is not None else "no response"
-    if flag := _FLAGS.get((rule.measure, rule.below is None)):
+    if flag := _describe_flag(rule):
         return flag
     if rule.measure == "consumer_state" and value is not None:
         return STATES.get(ConsumerState(int(value)).name.lower(), "consumer state unknown")
-    name = get_metric_label_for_sentence(rule)
+    name = describe_compared_metric(rule)
     if value is None:
         return f"{name} unknown"
     if rule.predict_ms:
@@ -86,12 +88,47 @@ def describe_measured_value(rule: Rule, value: float | None) -> str:
     return f"{name} {format_value_or_threshold(rule, value)}"
 
 
+def _describe_flag(rule: Rule) -> str:
+    # The sum of a flag is a count.
+    return "" if rule.sum else _FLAGS.get((rule.measure, rule.below is None), "")
+
+
+def describe_compared_metric(rule: Rule, label: str = "") -> str:
+    """Describe what a rule compares, such as `total publish rate (5 min average)`."""
+    label = label or get_metric_label_for_sentence(rule)
+    if rule.sum:
+        label = "running nodes" if rule.measure == "running" else f"total {_lowercase_start(label)}"
+    return f"{label} ({formats.format_duration(rule.window_ms / 1000)} average)" if rule.window_ms else label
+
+
+def describe_selection(rule: Rule) -> str:
+    return rule.selection.describe("dead-letter queues" if rule.dead_letters else f"{rule.kind}s")
+
+
+def describe_missing(rule: Rule, slot: int, missing: str) -> str:
+    """Describe why a condition holds without a value. `missing` is as in `Alert`."""
+    names = rule.selection
+    if missing == "no_data":
+        return f"no data for {describe_compared_metric(rule)}"
+    if slot != RULE_SLOT:
+        return f"the {rule.kind} is gone" + (", and no other matches" if not _lists_only_names(rule) else "")
+    if names.only_name:
+        return f"{rule.kind} {_truncate_name(names.only_name)} does not exist"
+    if len(names.include) > 1:
+        return f"one of the {describe_selection(rule)} does not exist"
+    return f"no {describe_selection(rule).removeprefix('all ')} exist"
+
+
+def _lists_only_names(rule: Rule) -> bool:
+    return all(map(unescape_glob, rule.selection.include or ("*",)))
+
+
 def describe_threshold(rule: Rule) -> str:
     """Describe a rule's threshold, such as `above 120 s`.
 
     Return "" if the rule checks a state or a boolean metric, because such rules have no threshold to show.
     """
-    if rule.states or _FLAGS.get((rule.measure, rule.below is None)):
+    if rule.states or _describe_flag(rule):
         return ""
     if rule.above is not None:
         return f"above {format_value_or_threshold(rule, rule.above)}"
@@ -108,7 +145,11 @@ def describe_firing_alert(alert: Alert, now_ms: int) -> str:
         # When the alert began, the broker had already been silent for the rule's threshold.
         return f"{describe_alert_object(alert)}: {describe_measured_value(rule, (rule.above or 0) + lasted_s)}"
     lasts = f"for {formats.format_duration(lasted_s)}"
+    if alert.missing:
+        return f"{describe_alert_object(alert)}: {describe_missing(rule, alert.slot, alert.missing)}"
     measured = f"{describe_alert_object(alert)}: {describe_measured_value(rule, alert.value)}"
+    if rule.sum:
+        measured += f" across {describe_selection(rule)}"
     compared = describe_threshold(rule)
     if rule.states:
         return f"{measured} {lasts}"
@@ -118,9 +159,12 @@ def describe_firing_alert(alert: Alert, now_ms: int) -> str:
 def describe_resolved_alert(alert: Alert) -> str:
     """Describe a resolved alert, its duration and its peak value in one line."""
     lasted = formats.format_duration(((alert.ended_ms or alert.began_ms) - alert.began_ms) / 1000)
-    if why := alert.ending or ENDS.get(alert.ended_by):
+    if why := alert.ending or _describe_end(alert):
         return f"{describe_alert_object(alert)}: {why}"
     rule = alert.rule
+    if alert.missing:
+        back = "the data is back" if alert.missing == "no_data" else f"a matching {rule.kind} exists again"
+        return f"{describe_alert_object(alert)}: resolved after {lasted}; {back}"
     if (
         alert.peak is None
         or rule.states
@@ -131,15 +175,21 @@ def describe_resolved_alert(alert: Alert) -> str:
         return f"{describe_alert_object(alert)}: resolved after {lasted}"
     extreme = "lowest" if rule.below is not None else "peak"
     return (
-        f"{describe_alert_object(alert)}: resolved after {lasted}; {extreme} {get_metric_label_for_sentence(rule)} "
+        f"{describe_alert_object(alert)}: resolved after {lasted}; {extreme} {describe_compared_metric(rule)} "
         f"{format_value_or_threshold(rule, alert.peak)}"
     )
 
 
 def get_ending(alert: Alert) -> str:
     """Return a sentence about what ended an alert, or "" if the alert is open or has recovered."""
-    reason = ENDS.get(alert.ended_by)
+    reason = _describe_end(alert)
     return alert.ending or (f"{reason.capitalize()}." if reason else "")
+
+
+def _describe_end(alert: Alert) -> str:
+    if alert.slot == RULE_SLOT and alert.ended_by == "gone":
+        return "nothing matches the rule anymore"
+    return ENDS.get(alert.ended_by, "")
 
 
 # Why an alert ended, by its `ended_by`.
@@ -155,6 +205,10 @@ def get_metric_label_for_sentence(rule: Rule) -> str:
     """Return the label of a rule's metric for use within a sentence, such as `consumer lag`."""
     spec = get_metric_definition(Kind(rule.kind), rule.measure)
     name = _RATE_LABELS.get(rule.measure) or (spec.label if spec else rule.measure.replace("_", " "))
+    return _lowercase_start(name)
+
+
+def _lowercase_start(name: str) -> str:
     return name if name[1:2].isupper() else f"{name[:1].lower()}{name[1:]}"
 
 

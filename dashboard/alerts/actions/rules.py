@@ -77,6 +77,7 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
         name_taken = ActionRefusedError(f"A rule named {document.name!r} already exists. Enter another name.")
         if Rule.objects.filter(name=document.name).exclude(pk=rule.pk if rule else 0).exists():
             raise name_taken
+        _require_access_to_sum(actor, document)
         channels = {channel.name for channel in list_selectable_channels(actor.rights, rule)}
         if missing := [name for name in (*document.notify, *document.escalate_to) if name not in channels]:
             limit = "" if actor.rights.has_role(Role.VIEWER) else " among your teams' channels"
@@ -88,6 +89,14 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
             raise name_taken from None
         done.detail = "The rule is enabled." if stored.enabled else "The rule is disabled."
     return stored
+
+
+def _require_access_to_sum(actor: Actor, document: RuleDocument) -> None:
+    """The alert for a sum over several vhosts belongs to the broker, so its author must be able to see that."""
+    if not document.sum or unescape_glob(document.vhost):
+        return
+    if not RuleAccess.from_rights(actor.rights).has_role_on_broker_and_vhost(Role.VIEWER, document.broker, ""):
+        raise ActionRefusedError("A sum over several vhosts requires access to the whole broker. Name one vhost.")
 
 
 def import_alert_rules(actor: Actor, documents: Sequence[RuleDocument], *, prune: bool = False) -> Difference:

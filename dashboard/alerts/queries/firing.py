@@ -10,9 +10,11 @@ from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
 from brokers.alerts.current_values import (
     get_current_value,
     get_metric_name_to_display,
+    load_aggregated_values,
 )
 from brokers.alerts.models import Alert
 from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.selection import RULE_SLOT
 from brokers.alerts.text.rule_descriptions import format_current_metric_value
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
@@ -51,12 +53,16 @@ def _format_alert_group_values(
 ) -> Cells:
     rule = alerts[0].rule
     kind, metric, sign = Kind(rule.kind), get_metric_name_to_display(rule.measure), 1 if rule.below is not None else -1
-    values = {alert.slot: get_current_value(snapshot, kind, alert.slot, metric) for alert in alerts}
+    if rule.is_aggregated:
+        aggregated = load_aggregated_values(alerts[0].broker_id, [rule])
+        values = {alert.slot: aggregated.get((rule.pk, alert.slot), math.nan) for alert in alerts}
+    else:
+        values = {alert.slot: get_current_value(snapshot, kind, alert.slot, metric) for alert in alerts}
     slots = sorted(values, key=lambda slot: math.inf if math.isnan(values[slot]) else sign * values[slot])[:_LISTED]
     cells = {f"{key}.{slot}": Cell(text=format_current_metric_value(rule, values[slot])) for slot in slots}
     cells[f"{key}.value"] = cells[f"{key}.{slots[0]}"]
     cells[f"{key}.since"] = Cell(since_ms=min(alert.began_ms for alert in alerts))
-    if draws and (spark := _build_last_hour_sparkline(snapshot, kind, slots[0], metric)):
+    if draws and slots[0] != RULE_SLOT and (spark := _build_last_hour_sparkline(snapshot, kind, slots[0], metric)):
         cells[f"{key}.{'dead' if rule.dead_letters else _LINES.get(rule.measure, 'soft')}.spark"] = Cell(spark=spark)
     return cells
 

@@ -38,6 +38,8 @@ class RulePreview:
     unknown: int
     hit: int
     hits: tuple[tuple[str, str], ...]
+    # The hits of a sum are brokers.
+    is_sum: bool = False
 
     @property
     def scope_description(self) -> str:
@@ -70,6 +72,8 @@ class RulePreview:
     @property
     def _current_matches_text(self) -> str:
         named = [f"{name} ({value})" if value else name for name, value in self.hits]
+        if self.is_sum:
+            return f"the sum on {format_truncated_list(named, self.hit)}"
         return f"{format_object_count(self.kind, self.hit)}: {format_truncated_list(named, self.hit)}"
 
 
@@ -80,13 +84,14 @@ def preview_rule(rule: Rule, brokers: Iterable[Broker], now_ms: int, scopes: Sco
     hits: list[tuple[str, str]] = []
     for watched in evaluate_rule_now(compile_rule(rule), brokers, now_ms, {} if scopes is None else scopes):
         count += len(watched.objects)
-        unknown += int(np.isnan(watched.values).sum())
+        unknown += int(np.isnan(watched.values).sum()) * (len(watched.objects) if rule.sum else 1)
         hit += int(watched.met.sum())
         names += [_get_object_name(watched, place) for place in range(min(len(watched.objects), _NAMED - len(names)))]
         met = np.flatnonzero(watched.met)[: _NAMED - len(hits)].tolist()
         texts = ["" if rule.states else format_alert_value(rule, float(watched.values[place])) for place in met]
-        hits += [(_get_object_name(watched, place), text) for place, text in zip(met, texts, strict=True)]
-    return RulePreview(Kind(rule.kind), count, tuple(names), unknown, hit, tuple(hits))
+        hit_names = [watched.broker.name if rule.sum else _get_object_name(watched, place) for place in met]
+        hits += zip(hit_names, texts, strict=True)
+    return RulePreview(Kind(rule.kind), count, tuple(names), unknown, hit, tuple(hits), rule.sum)
 
 
 def _get_object_name(watched: RuleMatches, place: int) -> str:

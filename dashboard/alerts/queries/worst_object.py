@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.backtest import SimulatedAlert
+from brokers.alerts.backtest import SimulatedAlert, read_aggregate_history
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.rule_values import compute_ratios_to_usual_range, read_downtime_samples
 from brokers.alerts.samples import MetricSamples
-from brokers.alerts.selection import find_matching_object_ids
+from brokers.alerts.selection import RULE_SLOT, find_matching_object_ids
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.read import rank_objects_by_metric
@@ -46,11 +47,16 @@ def choose_object_for_backtest_chart(
     below = rule.condition.below is not None
     fired = [(episode.peak, broker, episode) for broker, episodes in backtests for episode in episodes]
     if fired:
-        _, broker, episode = (min if below else max)(fired, key=lambda item: item[0])
+        # An alert about a missing object can have no peak.
+        measured = [item for item in fired if not math.isnan(item[0])] or fired
+        _, broker, episode = (min if below else max)(measured, key=lambda item: item[0])
         return broker, episode.slot, format_display_name(episode.object)
     if (rule.scope.kind, rule.measure) in PROBLEMS:
         return None
     candidates = {broker.pk: find_matching_object_ids(rule.scope, directory) for broker, directory in directories}
+    if rule.condition.sum:
+        largest = max(directories, key=lambda pair: len(candidates[pair[0].pk]), default=None)
+        return largest and (largest[0], RULE_SLOT, rule.scope.names.describe(f"{rule.scope.kind}s"))
     if rule.condition.usual:
         known = {pk: _filter_objects_with_baseline(rule, pk, slots, end_ms) for pk, slots in candidates.items()}
         if any(len(slots) for slots in known.values()):
@@ -131,8 +137,10 @@ def _read_rule_metric_history(
         times_ms, values = _downsample_series_by_maximum(outages.times_ms, outages.values[0], start_ms, end_ms)
         # At all other times since it was added, the broker was responding.
         return times_ms, np.where(np.isnan(values) & (times_ms >= broker.created_at.timestamp() * 1000), 0.0, values)
-    if (rule.scope.kind, rule.measure) in PROBLEMS:
+    if (rule.scope.kind, rule.measure) in PROBLEMS or (slot == RULE_SLOT and not rule.condition.sum):
         return np.empty(0, np.int64), np.empty(0)
+    if rule.condition.is_aggregated:
+        return read_aggregate_history(rule, broker.pk, slot, start_ms, end_ms, _POINTS)
     many = read_metrics_with_collected(
         broker.pk, rule.scope.kind, [slot], [rule.measure], start_ms, end_ms, points=_POINTS
     )

@@ -8,6 +8,8 @@ from functools import partial
 
 import numpy as np
 
+from brokers.alerts.backtest import read_aggregate_history
+from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.current_values import get_metric_name_to_display
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.text import words
@@ -67,21 +69,24 @@ def build_problem_chart(
     if rule is None or slot is None:
         return None
     (start_ms, end_ms), metric = window, rule.measure
-    history = read_metrics_with_collected(
-        problem.broker.pk, Kind(rule.kind), [slot], [metric], start_ms, end_ms + 1, points=_POINTS
-    )
-    values = history.values[metric][0] if len(history.times_ms) else np.empty(0)
+    if rule.is_aggregated:
+        times_ms, values = read_aggregate_history(compile_rule(rule), problem.broker.pk, slot, *window, _POINTS)
+    else:
+        history = read_metrics_with_collected(
+            problem.broker.pk, Kind(rule.kind), [slot], [metric], start_ms, end_ms + 1, points=_POINTS
+        )
+        times_ms, values = history.times_ms, history.values[metric][0] if len(history.times_ms) else np.empty(0)
     known = values[np.isfinite(values)]
     if not len(known):
         return None
     # A new object has less history than the time range.
-    first_ms = int(history.times_ms[np.isfinite(values)][0])
+    first_ms = int(times_ms[np.isfinite(values)][0])
     if (minutes := next((span for span in _SHORT_MINUTES if end_ms - first_ms <= span * MINUTE_MS), None)) is not None:
         start_ms = end_ms - minutes * MINUTE_MS
     limit = rule.above if rule.above is not None else rule.below
-    label, hours = words.get_metric_label_for_sentence(rule), (end_ms - start_ms) // HOUR_MS
-    title = _TITLES.get(metric) or f"{label[:1].upper()}{label[1:]}"
-    snapshot = get_latest_snapshot(problem.broker.pk) if metric in SUBSTITUTES else None
+    label, hours = words.describe_compared_metric(rule, _TITLES.get(metric, "")), (end_ms - start_ms) // HOUR_MS
+    title = f"{label[:1].upper()}{label[1:]}"
+    snapshot = get_latest_snapshot(problem.broker.pk) if metric in SUBSTITUTES and not rule.is_aggregated else None
     if snapshot and snapshot.table(Kind(rule.kind)).get_value(slot, COLLECTED) >= 0:
         metric = SUBSTITUTES[metric]
         title = get_chartable_metrics(Kind.QUEUE)[metric].word
@@ -92,8 +97,8 @@ def build_problem_chart(
     axis = style.axis if style else Axis.STOCK
     trace = Trace(metric, title, get_series_color(0), area="plain", steps=bool(style and style.steps))
     write = partial(words.format_value_or_threshold, rule)
-    points = ChartPoints(history.times_ms, {metric: values})
-    if end_ms == now_ms:
+    points = ChartPoints(times_ms, {metric: values})
+    if end_ms == now_ms and not rule.is_aggregated:
         target = ChartTarget(problem.broker.pk, Kind(rule.kind), (slot,), (metric,))
         points = add_latest_line_values(
             points, {metric: target}, Window(start_ms, end_ms, history.step_ms, f"{hours}h")
@@ -106,7 +111,7 @@ def build_problem_chart(
         end_ms,
         marks=[event.chart_marker for event in events],
         threshold=None if limit is None else Threshold(limit, f"Threshold {write(limit)}"),
-        explore_url=_build_explore_url(problem, metric, start_ms, end_ms) if style else "",
+        explore_url=_build_explore_url(problem, metric, start_ms, end_ms) if style and not rule.sum else "",
     )
 
 
@@ -118,18 +123,22 @@ def _build_explore_url(problem: Problem, metric: str, start_ms: int, end_ms: int
 def _choose_metric_and_threshold(problem: Problem, alerts: Sequence[Alert]) -> Rule | None:
     """Choose the metric and threshold to plot for a problem, or return None if there is no metric.
 
-    The result is an unsaved alert rule that serves only as a container for these values.
+    Unless the problem is about a sum or an average, the result is an unsaved rule that only holds these values.
     """
     # A resolved problem has no `alert`, and is titled after one of its past alerts.
     titled = min(alerts, key=lambda one: one.rule.name != problem.title, default=None)
     kind, alert = problem.fault.kind, problem.alert or titled
     rule = alert.rule if alert and not has_boolean_metric(alert.rule) else None
+    if rule and rule.is_aggregated and not rule.usual and (rule.sum or kind == rule.kind):
+        return rule
+    if rule and kind != rule.kind:
+        return None
     metric = get_metric_name_to_display(rule.measure) if rule else _METRICS.get(problem.fault.code, "")
     if not metric and problem.fault.code.startswith(f"{kind}."):
         metric = problem.fault.code.split(".")[1]
     if kind not in list(Kind) or get_metric_definition(Kind(kind), metric) is None:
         return None
-    if rule is None or metric != rule.measure or rule.usual:
+    if rule is None or metric != rule.measure or rule.usual or rule.is_only_for_missing:
         return Rule(kind=kind, measure=metric)
     return Rule(kind=kind, measure=metric, above=rule.above, below=rule.below)
 
