@@ -1,26 +1,16 @@
-"""Loads permissions from a running broker or a definitions file."""
+"""Loads permissions from a running broker."""
 
 from __future__ import annotations
-
-from typing import Final
 
 import msgspec
 
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, ResponseError
 from brokers.rabbitmq.hosting import NOT_ON_SHARED_PLANS
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, Exchange, Vhost, build_access_index
+from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, Exchange, build_access_index
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import ExchangeDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.text.field_errors import describe_msgspec_error
-from brokers.text_encoding import FileError, read_json
-
-LARGEST: Final = 200_000_000
-
-
-class DefinitionsError(Exception):
-    """The file is not a valid definitions file."""
 
 
 def fetch_users_and_permissions(broker: Broker) -> AccessIndex:
@@ -77,24 +67,3 @@ def build_admin_tag_required_error(broker: Broker, user: str) -> ForbiddenError:
     detail = f"{user} needs the administrator tag to read permissions on {broker.name}."
     remedy = f"In the broker settings, enter a management user that has this tag. {NOT_ON_SHARED_PLANS}"
     return ForbiddenError(detail, remedy, missing_tag="administrator")
-
-
-def parse_access_file(data: bytes, rabbitmq: str, erlang: str) -> AccessIndex:
-    """Return the permissions that a broker would have after importing a definitions file.
-
-    `rabbitmq` and `erlang` are the broker's versions. Raises DefinitionsError.
-    """
-    if len(data) > LARGEST:
-        raise DefinitionsError(f"The file is larger than {LARGEST // 1_000_000} MB.")
-    try:
-        definitions = msgspec.convert(read_json(data), type=Definitions)
-    except FileError as error:
-        raise DefinitionsError(str(error)) from error
-    except msgspec.ValidationError as error:
-        raise DefinitionsError(f"Invalid definitions file: {describe_msgspec_error(error)}") from error
-    if not definitions.vhosts and {row.vhost for row in definitions.permissions} == {"/"}:
-        # The default vhost exists on every broker, so RabbitMQ accepts such a file.
-        definitions = msgspec.structs.replace(definitions, vhosts=(Vhost("/"),))
-    if not definitions.vhosts:
-        raise DefinitionsError("The file has no vhosts. Export the definitions of the whole broker, not of one vhost.")
-    return build_access_index(definitions, rabbitmq, erlang)

@@ -5,53 +5,38 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
-import msgspec
-
+from brokers.access.files.read import FileUser, PermissionFile
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, format_name_list, offer_fix
-from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow, Queue, TopicRow, User, Vhost
+from brokers.rabbitmq.permissions.model import (
+    DEFAULT_EXCHANGE,
+    Definitions,
+    PermissionRow,
+    TopicRow,
+)
 from brokers.rabbitmq.permissions.reach import NameSet
 from brokers.severity import RANKS, Severity
-from brokers.text_encoding import read_json
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
 # Matches expressions such as `^merchant1.*`, where a name that ends in a digit can be followed by anything.
 _OPEN_NUMBER: Final = re.compile(r"\^([\w-]*\d)(?:\.[*+])?")
 
 
-class _User(User, frozen=True):
-    """A user in a definitions file.
-
-    The password fields accept any value, because Warren only checks whether they are set.
-    """
-
-    password: Any = None
-    password_hash: Any = None
-
-
-class _DefinitionsFile(msgspec.Struct, frozen=True):
-    users: tuple[_User, ...] = ()
-    vhosts: tuple[Vhost, ...] = ()
-    permissions: tuple[PermissionRow, ...] = ()
-    topic_permissions: tuple[TopicRow, ...] = ()
-    queues: tuple[Queue, ...] = ()
-
-
-def check_definitions_file(data: bytes) -> list[AccessFinding]:
+def check_definitions_file(file: PermissionFile) -> list[AccessFinding]:
     """Return the findings for a valid definitions file, most severe first."""
-    file = msgspec.convert(read_json(data), type=_DefinitionsFile)
     findings = [
-        *_check_for_undefined_users_and_vhosts(file),
+        # The users of a partial list may be defined elsewhere.
+        *(() if file.note else _check_for_undefined_users_and_vhosts(file.definitions)),
         *_check_users(file.users),
-        *_check_topic_permissions(file.topic_permissions),
-        *_check_for_overly_broad_patterns(file),
+        *_check_topic_permissions(file.definitions.topic_permissions),
+        *_check_for_overly_broad_patterns(file.definitions),
     ]
     return sorted(findings, key=lambda finding: (RANKS[finding.severity], finding.code, finding.user))
 
 
-def _check_for_undefined_users_and_vhosts(file: _DefinitionsFile) -> Iterator[AccessFinding]:
+def _check_for_undefined_users_and_vhosts(file: Definitions) -> Iterator[AccessFinding]:
     rows: list[PermissionRow | TopicRow] = [*file.permissions, *file.topic_permissions]
     users = {row.user for row in rows} - {user.name for user in file.users} if file.users else set()
     vhosts = {row.vhost for row in rows} - {vhost.name for vhost in file.vhosts} if file.vhosts else set()
@@ -65,7 +50,7 @@ def _check_for_undefined_users_and_vhosts(file: _DefinitionsFile) -> Iterator[Ac
             yield AccessFinding(f"no_such_{what}", Severity.CRITICAL, says, names=tuple(sorted(names)))
 
 
-def _check_users(users: Iterable[_User]) -> Iterator[AccessFinding]:
+def _check_users(users: Iterable[FileUser]) -> Iterator[AccessFinding]:
     for user in users:
         if user.password is not None:
             says = f"The file contains {user.name}'s password in plain text. Anyone who can read the file can sign in."
@@ -86,7 +71,7 @@ def _check_topic_permissions(rows: Iterable[TopicRow]) -> Iterator[AccessFinding
             yield AccessFinding("topic_default", Severity.WARNING, says, row.user, row.vhost)
 
 
-def _check_for_overly_broad_patterns(file: _DefinitionsFile) -> Iterator[AccessFinding]:
+def _check_for_overly_broad_patterns(file: Definitions) -> Iterator[AccessFinding]:
     """Find permission patterns such as `^merchant1.*`, which also matches `merchant10` by accident."""
     # Applications often declare their queues at run time and name them after their user.
     users = [user.name for user in file.users]

@@ -11,10 +11,12 @@ from django.core.management import CommandError, call_command
 
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
-from brokers.access.definitions import DefinitionsError, parse_access_file
 from brokers.access.file_findings import check_definitions_file
+from brokers.access.files.read import read_permission_file
 from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.findings import audit_permissions
+from brokers.rabbitmq.permissions.model import AccessIndex, build_access_index
+from brokers.text_encoding import FileError
 from dashboard.management.commands.access import Command
 from tests.support.cases import all_cases
 
@@ -29,6 +31,10 @@ FILE = {
     "topic_permissions": [{"user": "billing", "vhost": "/", "exchange": "amq.topic", "write": "a/b", "read": ".*"}],
     "queues": [{"name": name, "vhost": "/"} for name in ("orders", "old-orders-x", "catalog", "old-eu.orders")],
 }
+
+
+def parse_access_file(data: bytes, rabbitmq: str, erlang: str) -> AccessIndex:
+    return build_access_index(read_permission_file(data).definitions, rabbitmq, erlang)
 
 
 @all_cases("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -140,7 +146,7 @@ def test_problems_in_a_definitions_file_are_reported() -> None:
         ],
         "topic_permissions": [{"user": "merchant1", "vhost": "/", "exchange": "", "write": "a", "read": "a"}],
     }
-    found = {one.code: one for one in check_definitions_file(json.dumps(told).encode())}
+    found = {one.code: one for one in check_definitions_file(read_permission_file(json.dumps(told).encode()))}
     assert [*found] == [
         "no_such_user",
         "no_such_vhost",
@@ -156,7 +162,7 @@ def test_problems_in_a_definitions_file_are_reported() -> None:
 
 def test_a_file_without_definitions_is_refused() -> None:
     for data in (b"[]", b"{}", b"\xff\xff\xff"):
-        with pytest.raises(DefinitionsError):
+        with pytest.raises(FileError):
             parse_access_file(data, "", "")
 
 

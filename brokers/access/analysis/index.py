@@ -117,6 +117,7 @@ def restrict_to_vhosts(index: PermissionIndex, sees: Callable[[str], bool]) -> P
         topics={key: topics for key, topics in access.topics.items() if key[1] in vhosts},
         exchanges={key: exchange for key, exchange in access.exchanges.items() if key[0] in vhosts},
         queues={vhost: names for vhost, names in access.queues.items() if vhost in vhosts},
+        destinations={key: names for key, names in access.destinations.items() if key[0] in vhosts},
     )
     if len(index.parts) >= _PARTS:
         index.parts.clear()

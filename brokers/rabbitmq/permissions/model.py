@@ -5,7 +5,7 @@ The data comes from a definitions file or the management API. Password hashes ar
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -68,6 +68,12 @@ class Queue(msgspec.Struct, frozen=True):
     vhost: str
 
 
+class Binding(msgspec.Struct, frozen=True):
+    vhost: str = ""
+    source: str = ""
+    destination: str = ""
+
+
 class Definitions(msgspec.Struct, frozen=True):
     """The parts of a definitions file that affect permissions."""
 
@@ -77,6 +83,7 @@ class Definitions(msgspec.Struct, frozen=True):
     topic_permissions: tuple[TopicRow, ...] = ()
     exchanges: tuple[Exchange, ...] = ()
     queues: tuple[Queue, ...] = ()
+    bindings: tuple[Binding, ...] = ()
     rabbitmq_version: str = ""
 
 
@@ -104,6 +111,8 @@ class AccessIndex:
     topics: Mapping[tuple[str, str], tuple[TopicRow, ...]]
     exchanges: Mapping[tuple[str, str], Exchange]
     queues: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    # The names of the queues and exchanges that are bound to each (vhost, exchange).
+    destinations: Mapping[tuple[str, str], Set[str]] = field(default_factory=dict)
 
     def get_exchange(self, vhost: str, name: str) -> Exchange | None:
         """Return a declared or built-in exchange, or None if it doesn't exist."""
@@ -121,6 +130,9 @@ def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str
     queues: dict[str, list[str]] = {}
     for queue in definitions.queues:
         queues.setdefault(queue.vhost, []).append(queue.name)
+    destinations: dict[tuple[str, str], set[str]] = {}
+    for binding in definitions.bindings:
+        destinations.setdefault((binding.vhost, binding.source), set()).add(binding.destination)
     return AccessIndex(
         rabbitmq,
         get_regex_engine(rabbitmq, erlang),
@@ -130,4 +142,5 @@ def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str
         topics,
         {(exchange.vhost, exchange.name): exchange for exchange in definitions.exchanges},
         {vhost: tuple(names) for vhost, names in queues.items()},
+        destinations,
     )

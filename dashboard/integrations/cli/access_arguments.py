@@ -34,7 +34,7 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     for verb in (may, ask, findings):
         where = verb.add_mutually_exclusive_group(required=True)
         where.add_argument("--broker", help="a broker's name in Warren")
-        where.add_argument("--definitions", metavar="FILE", help="a definitions file")
+        where.add_argument("--definitions", metavar="FILE", help="a definitions file, or another file with permissions")
         verb.add_argument(
             "--rabbitmq",
             default="",

@@ -13,13 +13,15 @@ from brokers.access.analysis.all_findings import compute_all_security_findings, 
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.file_findings import check_definitions_file
+from brokers.access.files.read import LARGEST, PermissionFile, read_permission_file
 from brokers.access.models import PlanState
 from brokers.access.plans.edits import Edit, EditError, parse_edits
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.permissions.findings import AccessFinding
-from brokers.rabbitmq.permissions.model import AccessIndex
+from brokers.rabbitmq.permissions.model import AccessIndex, build_access_index
 from brokers.rabbitmq.permissions.question import parse_access_question
+from brokers.text_encoding import FileError
 from brokers.units.plurals import format_count_with_noun
 from dashboard.access.actions.plans import apply_plan, plan_edits, preview_message_loss
 from dashboard.access.api.plan_schemas import serialize_plan
@@ -83,7 +85,14 @@ class Command(SharedCommand):
         if options["verb"] == "apply":
             self._apply_permission_edits(options)
             return
-        access = _load_access(options)
+        file = None if options["broker"] else _read_definitions(options["definitions"], options["verb"])
+        if file and file.note:
+            self.write_note_to_stderr(file.note)
+        access = (
+            build_access_index(file.definitions, options["rabbitmq"], options["erlang"])
+            if file
+            else _fetch_access(options["broker"])
+        )
         self.external = (
             list_external_auth_backends(get_broker_by_name(options["broker"]).pk) if options["broker"] else ()
         )
@@ -91,8 +100,8 @@ class Command(SharedCommand):
             self._check_permissions_from_stdin(access)
         elif options["verb"] == "findings":
             findings = self._list_open_findings(access, options["broker"])
-            if options["definitions"]:
-                findings += check_definitions_file(Path(options["definitions"]).read_bytes())
+            if file:
+                findings += check_definitions_file(file)
             self._print_findings(findings, options["fail_on"], as_json=options["json"])
         else:
             raise SystemExit(DECISION_STATUS[self._print_decision(access, read_question(options))])
@@ -159,19 +168,26 @@ class Command(SharedCommand):
             raise SystemExit(1)
 
 
-def _load_access(options: dict[str, Any]) -> AccessIndex:
-    if options["broker"]:
-        try:
-            return definitions.fetch_users_and_permissions(get_broker_by_name(options["broker"]))
-        except BrokerError as error:
-            raise CommandError(f"{error.detail} {error.remedy}".strip()) from error
+def _fetch_access(broker: str) -> AccessIndex:
     try:
-        data = Path(options["definitions"]).read_bytes()
-        return definitions.parse_access_file(data, options["rabbitmq"], options["erlang"])
+        return definitions.fetch_users_and_permissions(get_broker_by_name(broker))
+    except BrokerError as error:
+        raise CommandError(f"{error.detail} {error.remedy}".strip()) from error
+
+
+def _read_definitions(path: str, verb: str) -> PermissionFile:
+    try:
+        with Path(path).open("rb") as stream:
+            file = read_permission_file(stream.read(LARGEST + 1))
     except OSError as error:
-        raise CommandError(f"Can't read {options['definitions']}: {error.strerror}.") from error
-    except definitions.DefinitionsError as error:
-        raise CommandError(f"{options['definitions']}: {error}") from error
+        raise CommandError(f"Can't read {path}: {error.strerror}.") from error
+    except FileError as error:
+        raise CommandError(f"{path}: {error}") from error
+    if verb != "findings" and file.has_unnamed_entries:
+        raise CommandError(
+            f"{path}: The file doesn't name every user and vhost. Use the output of GET /api/permissions."
+        )
+    return file
 
 
 def _read_permission_edits(path: str) -> tuple[Edit, ...]:

@@ -1,0 +1,1 @@
+"""Reads the files in which teams keep RabbitMQ permissions."""

@@ -1,0 +1,71 @@
+"""Reads the permission tables that rabbitmqctl and rabbitmqadmin print."""
+
+from __future__ import annotations
+
+import csv
+import re
+from itertools import pairwise
+from typing import Final
+
+from brokers.text_encoding import FileError
+
+_BANNER: Final = re.compile(r'Listing (topic )?permissions (?:for|in) (vhost|user) "(.*)" ?(?:\.\.\.)?\s*')
+_COLUMNS: Final = frozenset({"user", "vhost", "exchange", "configure", "write", "read"})
+# rabbitmqctl's pretty_table draws lines with a terminal's alternate character set.
+_DRAWN: Final = re.compile(r"\x1b\(0(\w+)\x1b\(B|\x1b\[\d*m")
+_IGNORED: Final = re.compile(r"[-+|:=\s\u2500-\u257f]*|\.\.\.done\.|```\w*")
+_FIRST_LINES: Final = 20
+
+
+def read_table(text: str) -> list[dict[str, str]] | None:
+    """Return the rows of one or more tables, or None if the text isn't a table. Raises FileError."""
+    first = re.split(r"\r\n?|\n", _remove_terminal_codes(text[:10_000]))[:_FIRST_LINES]
+    if not any(_BANNER.fullmatch(line) or _read_header(line) for line in first):
+        return None
+    rows: list[dict[str, str]] = []
+    header, columns, shared = "", list[str](), dict[str, str]()
+    for number, line in enumerate(re.split(r"\r\n?|\n", _remove_terminal_codes(text)), 1):
+        if banner := _BANNER.fullmatch(line):
+            # Some commands print no header.
+            header, shared = "\t", {banner[2]: banner[3]}
+            subject = "user" if banner[2] == "vhost" else "vhost"
+            columns = [subject, "exchange" if banner[1] else "configure", "write", "read"]
+        elif names := _read_header(line):
+            header, columns = line, names
+        elif columns and not _IGNORED.fullmatch(line):
+            cells = _split_row(line, header)
+            if len(cells) != len(columns):
+                raise FileError(
+                    f"Line {number} doesn't have the columns {', '.join(columns)}. Save the command's output "
+                    "unchanged, or use rabbitmqctl's --formatter json."
+                )
+            rows.append(shared | dict(zip(columns, cells, strict=True)))
+    return rows
+
+
+def _remove_terminal_codes(text: str) -> str:
+    return _DRAWN.sub(lambda match: "│" if match[1] == "x" else "", text)
+
+
+def _read_header(line: str) -> list[str]:
+    names = re.findall(r'[^\s|│,;"]+', line.lower())
+    return names if _COLUMNS.issuperset(names) and {"write", "read"} < set(names) else []
+
+
+def _split_row(line: str, header: str) -> list[str]:
+    if "\t" in header:
+        return line.split("\t")
+    if "│" in header:
+        return [cell.strip() for cell in line.split("│")[1:-1]]
+    if "|" in header:
+        # Patterns contain | too, so the header's positions decide.
+        bars = [match.start() for match in re.finditer(r"\|", header)]
+        if all(line[bar : bar + 1] == "|" for bar in bars):
+            return [line[start + 1 : end].strip() for start, end in pairwise(bars)]
+        return [cell.strip() for cell in re.split(r"(?:^| )\|(?= |$)", line.strip())[1:-1]]
+    if separator := re.search("[,;]", header):
+        try:
+            return next(csv.reader([line], delimiter=separator[0]))
+        except csv.Error:
+            return []
+    return line.split()

@@ -1,0 +1,205 @@
+"""The forms in which teams keep permissions. The tables have the layout of RabbitMQ 4.3's tools."""
+
+from __future__ import annotations
+
+import base64
+import io
+import json
+from pathlib import Path
+from textwrap import indent
+
+import pytest
+import yaml
+from django.core.management import CommandError, call_command
+from hypothesis import given
+from hypothesis import strategies as st
+
+from brokers.access.files.documents import SECTIONS, UNNAMED
+from brokers.access.files.read import read_permission_file
+from brokers.rabbitmq.permissions.model import PermissionRow, Queue, TopicRow
+from brokers.text_encoding import FileError
+from tests.access.edits.conftest import BrokerSandbox, place
+from tests.support.cases import all_cases
+
+__all__ = ["place"]
+PATTERNS = {"configure": "", "write": r"^(a|b)\.x$", "read": "/^orders/"}
+ROW = {"user": "billing", "vhost": "shop", **PATTERNS}
+DEFINITIONS = {
+    "users": [{"name": "billing", "password_hash": "x", "tags": []}],
+    "vhosts": [{"name": "shop"}],
+    "permissions": [ROW],
+    "exchanges": [{"name": "a.x", "vhost": "shop", "internal": False}],
+}
+JSON = json.dumps(DEFINITIONS, indent=2)
+CTL = 'Listing permissions for vhost "shop" ...\nuser\tconfigure\twrite\tread\nbilling\t\t^(a|b)\\.x$\t/^orders/\n'
+ADMIN = r"""
++-------+-----------+-----------+---------+------------+
+| vhost | configure |   read    |  user   |   write    |
++-------+-----------+-----------+---------+------------+
+| shop  |           | /^orders/ | billing | ^(a|b)\.x$ |
++-------+-----------+-----------+---------+------------+
+"""
+BOXED = ADMIN.replace("| ", "│ ").replace(" |", " │")
+OPERATOR = r"""
+apiVersion: rabbitmq.com/v1beta1
+kind: User
+metadata: {name: billing}
+spec: {tags: [monitoring], rabbitmqClusterReference: {name: main}}
+---
+kind: Permission
+metadata: {name: billing-shop}
+spec:
+  vhost: shop
+  userReference: {name: billing}
+  permissions: {write: '^(a|b)\.x$', read: /^orders/}
+---
+kind: TopicPermission
+spec:
+  vhost: shop
+  user: billing
+  permissions: {exchange: amq.topic, write: ^eu}
+---
+kind: Queue
+metadata: {name: orders-queue}
+spec: {name: orders, vhost: shop, type: quorum, rabbitmqClusterReference: {name: main}}
+"""
+ANSIBLE = r"""
+- hosts: brokers
+  user: root
+  tasks:
+    - name: Add the user
+      community.rabbitmq.rabbitmq_user:
+        user: billing
+        password: !vault secret
+        permissions:
+          - {vhost: shop, write_priv: '^(a|b)\.x$', read_priv: /^orders/}
+    - rabbitmq_user: {user: old, read_priv: .*, state: absent}
+"""
+RESOURCES = [
+    {"mode": "managed", "type": "rabbitmq_queue", "name": "label", "values": {"name": "orders", "vhost": "shop"}},
+    {
+        "mode": "managed",
+        "type": "rabbitmq_permissions",
+        "name": "label",
+        "values": {"user": "billing", "vhost": "shop", "permissions": [PATTERNS]},
+    },
+]
+TERRAFORM = json.dumps(
+    {"planned_values": {"root_module": {"resources": RESOURCES}}, "prior_state": [{**ROW, "read": "old"}]}
+)
+
+
+@all_cases(
+    "text",
+    [
+        JSON,
+        yaml.safe_dump(DEFINITIONS),
+        json.dumps({"permissions": [ROW]}),
+        json.dumps([ROW]),
+        json.dumps(ROW),
+        CTL,
+        f"$ rabbitmqctl list_permissions -p shop\n{CTL}\n".replace("\n", "\r\n"),
+        'Listing permissions for user "billing" ...\nshop\t\t^(a|b)\\.x$\t/^orders/\n',
+        '"user","vhost","configure","write","read"\n"billing","shop","","^(a|b)\\.x$","/^orders/"\n',
+        ADMIN,
+        BOXED,
+        BOXED.replace("│", "\x1b(0x\x1b(B").replace("user", "\x1b[1muser\x1b[0m"),
+        OPERATOR,
+        f"kind: ConfigMap\ndata:\n  definitions.json: |\n{indent(JSON, '    ')}",
+        f"kind: Secret\ndata:\n  key: {'ew' * 30}\n  definitions: {base64.b64encode(JSON.encode()).decode()}",
+        f"extraSecrets:\n  load-definition:\n    load_definition.json: |\n{indent(JSON, '      ')}",
+        f"base: &base {json.dumps(PATTERNS)}\nusers:\n- name: billing\n  permissions: [{{<<: *base, vhost: shop}}]",
+        yaml.safe_dump({"vhosts": [{"name": "shop", "permissions": [{"user": "billing", **PATTERNS}]}]}),
+        ANSIBLE,
+        TERRAFORM,
+    ],
+)
+def test_every_form_gives_the_same_permissions(text: str) -> None:
+    for encoding in ("utf-8", "utf-16"):
+        definitions = read_permission_file(text.encode(encoding)).definitions
+        assert definitions.permissions == (PermissionRow(**ROW),)
+        assert [vhost.name for vhost in definitions.vhosts] == ["shop"]
+
+
+def test_resources_supply_queues_tags_and_topic_permissions() -> None:
+    operator, terraform = (read_permission_file(text.encode()).definitions for text in (OPERATOR, TERRAFORM))
+    assert operator.queues == terraform.queues == (Queue("orders", "shop"),)
+    assert [(user.name, user.tag_list) for user in operator.users] == [("billing", ("monitoring",))]
+    assert operator.topic_permissions == (TopicRow("billing", "shop", "amq.topic", "^eu", ""),)
+
+
+@all_cases(
+    ("text", "error"),
+    [
+        ('resource "rabbitmq_permissions" "a" {\n  user = var.user\n}', "terraform show -json"),
+        ("{{- if .Values.enabled }}\nkind: Secret\n{{- end }}", "helm template"),
+        ("- rabbitmq_user: {user: a, read_priv: '{{ item.read }}'}", "pattern has a placeholder"),
+        ("kind: SealedSecret\nspec: {}", "encrypted"),
+        ('#!/bin/sh\nrabbitmqctl set_permissions a ".*" ".*" ".*"', "This is a script"),
+        ("load_definitions = /etc/rabbitmq/definitions.json", "rabbitmq.conf"),
+        ('{"edits": [{"operation": "set_permissions", "user": "a", "vhost": "/", "read": "a"}]}', "This is a plan"),
+        ('{"error":"not_authorised","reason":"Not administrator user"}', "error response"),
+        ("<!doctype html>", "HTML"),
+        ("billing\t\t.*\t.*\n", "no header"),
+        (CTL.replace("\t", " "), "Line 3 doesn't have the columns"),
+        (json.dumps([ROW, {**ROW, "read": ""}]), "different permissions for the same user and vhost"),
+        (JSON.replace('"read"', '"raed"'), "permissions, entry 1, read: Required."),
+        (json.dumps([ROW, {**ROW, "user": "b", "read": 5}]), "read: Enter text"),
+        (f"data:\n  a: |\n{indent(JSON[:-1], '    ')}", "In the embedded definitions: Invalid JSON"),
+        ("kind: Permission\nspec:\n\tuser: a", "line 3, column 1: use spaces instead of tabs"),
+        (f"```json\n{JSON}\n```", "Markdown code fence"),
+        ("kind: Deployment\nspec: {read: {replicas: 1}}", "no vhosts or permissions"),
+        ("a0: &a0 [x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40)), "too much data"),
+        ("a: " + "[" * 2000, "nested too deeply"),
+    ],
+)
+def test_other_file_is_named(text: str, error: str) -> None:
+    with pytest.raises(FileError, match=error):
+        read_permission_file(text.encode())
+
+
+@given(
+    st.recursive(
+        st.none() | st.booleans() | st.sampled_from(["a", "User", "/", 1]),
+        lambda inner: (
+            st.lists(inner, max_size=3)
+            | st.dictionaries(st.sampled_from([*SECTIONS, *ROW, "name", "kind", "tags", "<<", "rabbit_version"]), inner)
+        ),
+    )
+)
+def test_any_document_is_read_or_refused(document: object) -> None:
+    try:
+        vhosts = read_permission_file(json.dumps(document).encode()).definitions.vhosts
+    except FileError:
+        return
+    assert vhosts
+
+
+def test_command_audits_a_list_without_a_vhost(tmp_path: Path) -> None:
+    path, out, err = tmp_path / "list.json", io.StringIO(), io.StringIO()
+    path.write_text(json.dumps([{"user": "billing", **PATTERNS}]))
+    with pytest.raises(SystemExit, match="1"):
+        call_command("access", "findings", f"--definitions={path}", "--fail-on=warning", stdout=out, stderr=err)
+    assert out.getvalue() == f"Warning: billing in {UNNAMED}: read '/^orders/' is enclosed in slashes. Use '^orders'.\n"
+    assert "Read 1 permission from a partial list. The file has no queues" in err.getvalue()
+    with pytest.raises(CommandError, match="doesn't name every user and vhost"):
+        call_command("access", "may", "billing", "shop", "connect", f"--definitions={path}")
+
+
+@pytest.mark.gate
+def test_responses_of_a_real_broker(place: BrokerSandbox) -> None:
+    user, vhost = place.user("billing"), place.vhost("shop")
+    place.permit(user, vhost, **PATTERNS)
+    place.real.api("PUT", f"queues/{vhost}/orders", {"durable": True})
+    place.real.api("PUT", f"topic-permissions/{vhost}/{user}", {"exchange": "amq.topic", "write": "a", "read": ""})
+
+    def fetch(path: str) -> bytes:
+        return json.dumps(place.real.api("GET", path)).encode()
+
+    for path in ("definitions", "permissions", f"users/{user}/permissions", f"permissions/{vhost}/{user}"):
+        assert PermissionRow(user, vhost, **PATTERNS) in read_permission_file(fetch(path)).definitions.permissions
+    topics = read_permission_file(fetch("topic-permissions")).definitions.topic_permissions
+    assert TopicRow(user, vhost, "amq.topic", "a", "") in topics
+    for path, error in ((f"definitions/{vhost}", "export of one vhost"), ("users", "list of users")):
+        with pytest.raises(FileError, match=error):
+            read_permission_file(fetch(path))
