@@ -22,7 +22,9 @@ from brokers.suggestions.vhost_objects import VhostObjects, read_vhost_objects
 from brokers.usage.evidence import read_user_activity
 
 
-def create_plan_that_allows(trial: Trial, refusal: TrialRefusal, member: str) -> Plan | None:
+def create_plan_that_allows(
+    trial: Trial, refusal: TrialRefusal, member: str, *, with_configure: bool = False
+) -> Plan | None:
     """Return the revised plan, or None if no change would be left. Raises PlanError, EditError and BrokerError.
 
     A user that would lose the whole vhost keeps its permissions, because one operation doesn't show all that it needs.
@@ -44,7 +46,9 @@ def create_plan_that_allows(trial: Trial, refusal: TrialRefusal, member: str) ->
             if (one.step, one.use.kind, one.use.name) == (step, refusal.use.kind, refusal.use.name)
         }
         related[refusal.use.permission] = refusal
-        after = step.after and step.after | {name: _extend_pattern(trial, one) for name, one in related.items()}
+        if with_configure and refusal.may_need_configure:
+            related["configure"] = refusal
+        after = step.after and step.after | {name: _extend_pattern(trial, one, name) for name, one in related.items()}
         target = after or step.before or {}
         others = (edit for edit in edits if not _changes_only(edit, step))
         edits = (*others, Edit("set_permissions", user=step.user, vhost=step.vhost, **target))
@@ -57,9 +61,9 @@ def _changes_only(edit: Edit, step: PlanStep) -> bool:
     return is_permission and (edit.user, edit.vhosts) == (step.user, (step.vhost,))
 
 
-def _extend_pattern(trial: Trial, refusal: TrialRefusal) -> str:
+def _extend_pattern(trial: Trial, refusal: TrialRefusal, permission: str) -> str:
     step, use = refusal.step, refusal.use
-    current, planned = (step.before or {})[use.permission], (step.after or {})[use.permission]
+    current, planned = (step.before or {})[permission], (step.after or {})[permission]
     pattern = _find_instance_pattern(trial, refusal)
     if not pattern:
         added = f"^{escape_literal_name(use.name)}$"

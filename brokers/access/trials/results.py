@@ -26,6 +26,8 @@ class TrialRefusal:
     step: PlanStep
     use: RecordedOperation
     clients: Sequence[str]
+    # Whether the plan also refuses a redeclaration of the object, which RabbitMQ wouldn't have reported.
+    may_need_configure: bool = False
 
     @property
     def key(self) -> str:
@@ -61,7 +63,9 @@ def read_trial_results(trial: Trial) -> TrialResults:
     for step, usage in activity:
         connected = {client.name or f"{client.library or 'Client'} at {client.host}" for client in usage.clients}
         refusals += (
-            TrialRefusal(step, use, sorted(known.get(_identify(step, use), connected)))
+            TrialRefusal(
+                step, use, sorted(known.get(_identify(step, use), connected)), _may_need_configure(step, use, engine)
+            )
             for use in _iter_operations(step, usage)
             if _would_refuse(step, use, engine)
         )
@@ -77,6 +81,12 @@ def _iter_operations(step: PlanStep, usage: Usage) -> Iterator[RecordedOperation
 
 def _would_refuse(step: PlanStep, use: RecordedOperation, engine: Engine) -> bool:
     return step.after is None or is_permission_revoked(step.before or {}, step.after, use.permission, use.name, engine)
+
+
+def _may_need_configure(step: PlanStep, use: RecordedOperation, engine: Engine) -> bool:
+    if step.after is None or use.permission == "configure" or use.name.startswith("amq."):
+        return False
+    return is_permission_revoked(step.before or {}, step.after, "configure", use.name, engine)
 
 
 def _identify(step: PlanStep, use: RecordedOperation) -> tuple[str, ...]:

@@ -45,20 +45,21 @@ def refresh_trial(actor: Actor, trial: Trial) -> None:
         done.detail = f"Trial {trial.pk} continues with plan {plan.pk}."
 
 
-def allow_operation(actor: Actor, trial: Trial, key: str) -> Plan | None:
+def allow_operation(actor: Actor, trial: Trial, key: str, *, with_configure: bool = False) -> Plan | None:
     """Allow a listed operation. Return the revised plan, or None if no change is left, which ends the trial."""
     with _audit(actor, "access.trial_allow", trial.plan) as done:
         refusal = next((one for one in read_trial_results(trial).refusals if one.key == key), None)
         if refusal is None:
             raise ActionRefusedError("The trial doesn’t list this operation. It may already be allowed.")
         old, use = refusal.step, refusal.use
-        plan = create_plan_that_allows(trial, refusal, actor.who)
+        plan = create_plan_that_allows(trial, refusal, actor.who, with_configure=with_configure)
         with lifecycle.discard_on_error(plan):
             replace_plan_and_decision(trial, plan, refusal, actor.who)
         new = plan.steps.filter(kind=RecordKind.PERMISSIONS, user=old.user, vhost=old.vhost).first() if plan else None
         done.record_change(old.after, new.after if new else old.before)
         outcome = f"continues with plan {plan.pk}" if plan else "has ended"
-        done.detail = f"Allowed “{old.user}” to use {use.kind} “{use.name}”. Trial {trial.pk} {outcome}."
+        verb = "use and configure" if with_configure and refusal.may_need_configure else "use"
+        done.detail = f"Allowed “{old.user}” to {verb} {use.kind} “{use.name}”. Trial {trial.pk} {outcome}."
     return plan
 
 

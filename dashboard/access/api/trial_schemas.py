@@ -14,6 +14,7 @@ class AllowedOperation(StrictSchema):
     """The operation to allow."""
 
     key: Text = Field(description="The `key` of one of the trial's refusals.")
+    configure: bool = Field(default=False, description="Also allow declaring and deleting the object.")
 
 
 class AccessTrialRefusal(Schema):
@@ -28,6 +29,9 @@ class AccessTrialRefusal(Schema):
     name: str = Field(description="For generated names, one example.")
     clients: list[str] = Field(description="If RabbitMQ doesn't identify the client, all of the user's clients.")
     last_seen_at: Moment
+    may_need_configure: bool = Field(
+        description="Whether the plan also refuses a redeclaration, which leaves no trace."
+    )
 
 
 class AccessTrialLimit(Schema):
@@ -73,6 +77,7 @@ def serialize_trial(trial: Trial) -> AccessTrial:
                 kind=one.use.kind,
                 name=one.use.name,
                 clients=list(one.clients),
+                may_need_configure=one.may_need_configure,
                 last_seen_at=format_timestamp(one.use.last_ms) or "",
             )
             for one, _ in summary.rows

@@ -69,7 +69,8 @@ def allow_operation(
 
     Returns 204 if no changes are left, which ends the trial.
     """
-    if acting.allow_operation(get_api_actor(request), _get_trial(request, broker_id, trial_id), body.key) is None:
+    trial = _get_trial(request, broker_id, trial_id)
+    if acting.allow_operation(get_api_actor(request), trial, body.key, with_configure=body.configure) is None:
         return Status(HTTPStatus.NO_CONTENT, None)
     return Status(HTTPStatus.OK, serialize_trial(_get_trial(request, broker_id, trial_id)))
 

@@ -62,11 +62,13 @@ def start_trial(request: HttpRequest, broker_id: int, plan_id: int) -> HttpRespo
 @require_POST
 def allow_operation(request: HttpRequest, broker_id: int, trial_id: int) -> HttpResponse:
     trial = _get_editable_trial(request, broker_id, trial_id)
+    key, with_configure = request.POST.get("configure") or request.POST.get("key", ""), "configure" in request.POST
     try:
-        if acting.allow_operation(get_request_actor(request), trial, request.POST.get("key", "")) is None:
+        if acting.allow_operation(get_request_actor(request), trial, key, with_configure=with_configure) is None:
             messages.success(request, "The user keeps its access. No changes are left, so the trial has ended.")
             return redirect("pages:access_trials", broker_id)
-        messages.success(request, "The plan now allows the user’s listed operations on this object.")
+        also = ", and declaring it" if with_configure else ""
+        messages.success(request, f"The plan now allows the user’s listed operations on this object{also}.")
     except ActionRefusedError as error:
         messages.warning(request, str(error))
     return redirect("pages:access_trial", broker_id, trial_id)

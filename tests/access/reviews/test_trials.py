@@ -220,3 +220,30 @@ def test_one_click_allows_a_declaration_with_a_dead_letter_exchange(shop):
     for operation in ("declare", "forward_from"):
         shop.observe(shop.worker, operation, "queue", "wait")
     assert (trial.allow("wait"), trial.get("refusals")) == (200, [])
+
+
+def test_allowing_with_configure_lets_a_client_declare_before_it_publishes(shop):
+    for name in ("retry", "audit"):
+        shop.place.real.api("PUT", f"exchanges/{shop.vhost}/{name}", {"type": "fanout", "durable": True})
+    trial = RunningTrial(shop, narrow(shop, configure="^orders$", write="^orders$"))
+    for name in ("retry", "audit", "amq.default"):
+        shop.observe(shop.worker, "publish", "exchange", name)
+    offered = {one["name"]: one["key"] for one in trial.get("refusals") if one["may_need_configure"]}
+    assert offered.keys() == {"retry", "audit"}
+    assert trial.api.status(f"{trial.path}/allow", "POST", {"key": offered["retry"], "configure": True}) == 200
+    assert (trial.allow("audit"), trial.apply()) == (200, 200)
+    with connect_as(shop.place.real, shop.vhost, shop.worker, "worker", "first") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.exchange_declare("retry", "fanout", durable=True)
+        channel.basic_publish("retry", "", b"")
+        channel.basic_publish("audit", "", b"")
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
+            channel.exchange_declare("audit", "fanout", durable=True)
+
+
+def test_page_offers_configure(shop):
+    trial = RunningTrial(shop, narrow(shop, configure="^orders$", write="^orders$"))
+    shop.observe(shop.worker, "publish", "exchange", "retry")
+    assert "and declaring it" in Page.open(signed_in(trial.user), trial.path).press("With configure").text
+    assert Trial.objects.get().plan.steps.get().after["configure"] == "^retry$|^orders$"
