@@ -46,6 +46,7 @@ class Regression:
     - `last_seen_ms`: when the client was last active.
     - `queues`: the queues that the client stopped consuming from, if it still connects to the broker.
     - `since_ms`: when the user's permissions last changed.
+    - `current`: the user's permissions since then.
     """
 
     step: PlanStep
@@ -53,6 +54,7 @@ class Regression:
     last_seen_ms: int | None = None
     queues: Sequence[str] = ()
     since_ms: int = 0
+    current: Value | None = None
 
     @property
     def first_refused_ms(self) -> int | None:
@@ -142,7 +144,7 @@ def find_clients_broken_by_steps(broker: Broker, changes: Sequence[WatchedStep],
     for change in changes:
         step, key = change.step, (change.step.user, change.step.vhost)
         if caused := [refusal for refusal in refusals[key] if _is_refusal_caused_by_step(change, refusal)]:
-            refused.setdefault(key, Regression(step, refusals=caused, since_ms=change.since_ms))
+            refused.setdefault(key, Regression(step, refusals=caused, since_ms=change.since_ms, current=change.current))
         elif step in watched and (
             absence := _find_client_inactive_since_step(step, usages[key], intervals.get(key), polled_ms)
         ):

@@ -15,14 +15,18 @@ from brokers.access.plans.regressions import (
     find_clients_broken_by_steps,
     find_recent_steps_that_reduced_access,
 )
+from brokers.access.records import RecordKind
 from brokers.detection.clients.queues import find_queues_of_user, pair_with_vhost
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.large_tables import match_unindexed
 from brokers.problems.finding import Finding
 from brokers.problems.models import Source
+from brokers.rabbitmq.permissions.expression import Engine, match_expression
+from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.registry.models import Broker
 from brokers.severity import Severity
-from brokers.text.wording import format_truncated_list
+from brokers.text.wording import format_truncated_list, join_as_english_list
+from brokers.usage.evidence import Refusal
 from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
 
@@ -33,6 +37,18 @@ _RECHECK_MS: Final = 120_000
 _NAMED: Final = 3
 _REFUSED_ADVICE: Final = "Undo the change, or add the refused names to the user’s permissions. Then restart the client."
 _ABSENT_ADVICE: Final = "Search the client’s log for ACCESS_REFUSED. If the client can’t start, undo the change."
+# The permissions that an operation requires on the refused object, in the order in which RabbitMQ checks them.
+_REQUIRED: Final[dict[tuple[str, str], tuple[str, ...]]] = {
+    **{(f"{kind}.delete", kind): ("configure",) for kind in ("queue", "exchange")},
+    **{(name, "queue"): ("read",) for name in ("basic.get", "basic.consume", "queue.purge")},
+    **{(name, "queue"): ("write",) for name in ("queue.bind", "queue.unbind")},
+    **{(name, kind): ("read",) for name in ("queue.bind", "queue.unbind") for kind in ("exchange", "topic")},
+    **{(name, "exchange"): ("write", "read") for name in ("exchange.bind", "exchange.unbind")},
+    **{("basic.publish", kind): ("write",) for kind in ("exchange", "topic")},
+    ("queue.declare", "queue"): ("configure", "read"),
+    ("queue.declare", "exchange"): ("write",),
+    ("exchange.declare", "exchange"): ("configure", "read", "write"),
+}
 
 
 class _State(msgspec.Struct):
@@ -73,8 +89,8 @@ def _build_finding(broker: Broker, regression: Regression) -> Finding:
     change = f"Plan {step.plan_id}, applied by {member}, {what} “{step.user}”."
     if regression.refusals:
         code, severity, title = "refused", "critical", "Access refused after a permission change"
-        objects = list(dict.fromkeys(f"{one.kind} “{one.name or one.vhost}”" for one in regression.refusals))
-        detail = f"Since then, RabbitMQ has refused access to {format_truncated_list(objects[:_NAMED], len(objects))}."
+        objects = list(dict.fromkeys(_describe_refusal(one, regression) for one in regression.refusals))
+        detail = f"Since then, RabbitMQ has refused {format_truncated_list(objects[:_NAMED], len(objects))}."
     else:
         code, severity, title = "absent", "warning", "Client missing after a permission change"
         queues = [f"“{name}”" for name in regression.queues]
@@ -101,6 +117,17 @@ def _build_finding(broker: Broker, regression: Regression) -> Finding:
             ("View plan", reverse("pages:access_plan", args=[broker.pk, step.plan_id])),
         ),
     )
+
+
+def _describe_refusal(refusal: Refusal, regression: Regression) -> str:
+    """Return a text such as `configure access to exchange “retry”`. RabbitMQ 3.10 doesn't log the permission."""
+    required = _REQUIRED.get((refusal.operation, refusal.kind), ())
+    if regression.step.kind == RecordKind.PERMISSIONS and (current := regression.current):
+        denied = [
+            one for one in required or PERMISSIONS if not match_expression(current[one], refusal.name, Engine()).matches
+        ]
+        required = tuple(denied[:1] if required else denied)
+    return f"{join_as_english_list(required, 'or')} access to {refusal.kind} “{refusal.name or refusal.vhost}”".lstrip()
 
 
 DETECTOR = Detector(

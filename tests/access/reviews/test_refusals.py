@@ -13,9 +13,11 @@ from brokers.severity import Severity
 from brokers.teams.models import Team
 from brokers.usage import coverage
 from brokers.usage.operations import AMQP_091, UsageSource
+from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING
+from tests.access.usage.conftest import observe
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import make_user
 from tests.support.detectors import build_context, store_findings
@@ -94,7 +96,10 @@ def test_refusal_of_an_object_that_did_not_exist_when_planning_is_reported(shop)
     edit = {"operation": "set_permissions", "user": shop.worker, "vhost": shop.vhost}
     shop.place.apply({**edit, "configure": "^(amq|orders|exports)"})
     shop.observe(shop.worker, "refused", "queue", "retry")
-    assert "queue “retry”" in find_access_problems(build_context(shop.place.broker, now_ms())).findings[0].detail
+    assert (
+        "refused configure access to queue “retry”"
+        in find_access_problems(build_context(shop.place.broker, now_ms())).findings[0].detail
+    )
 
 
 def test_allowing_one_refused_name_keeps_watching_the_others(shop):
@@ -108,3 +113,14 @@ def test_allowing_one_refused_name_keeps_watching_the_others(shop):
     assert "Undo replaces the newer values" in preview_undo(problem).text
     apply(Plan.objects.latest("pk"))
     assert shop.place.row(shop.worker, shop.vhost) == EVERYTHING
+
+
+@pytest.mark.parametrize(
+    ("operation", "permission"), [("exchange.declare", "configure"), ("basic.publish", "write"), ("queue.bind", "read")]
+)
+def test_refusal_names_the_permission(shop, operation, permission):
+    patterns = dict.fromkeys(EVERYTHING, "^orders$")
+    shop.place.apply({"operation": "set_permissions", "user": shop.worker, "vhost": shop.vhost, **patterns})
+    observe(shop.place.broker, ActivityKey(shop.worker, shop.vhost, "refused", "exchange", "retry", detail=operation))
+    [problem] = find_access_problems(build_context(shop.place.broker, now_ms())).findings
+    assert problem.detail.endswith(f"RabbitMQ has refused {permission} access to exchange “retry”.")

@@ -106,6 +106,7 @@ def test_trial_lists_a_new_operation_and_a_refusal_notifies_within_a_minute(rabb
     text = email.message_from_bytes(mail.content, policy=email.policy.default).get_content()
     print(text, {name: round(value, 1) for name, value in seconds.items()})  # noqa: T201 - the manual quotes these
     assert seconds["email"] < 60
+    assert "refused write access to exchange “audit”" in text
 
     undo = re.search(r"Undo: (\S+)", text)[1]
     assert undo in sent.json["objects"][0]["line"]
