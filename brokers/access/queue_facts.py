@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from typing import Final
 
 import msgspec
 
 from brokers.registry.models import Broker, BrokerObject
 from brokers.usage.evidence import PERIOD_MS
+from brokers.usage.models import Observation
+from brokers.usage.operations import PERMISSION_OF, UsageOperation
 from brokers.usage.owners import QueueOwners, load_queue_owners
+
+_USES: Final = PERMISSION_OF.keys() - {UsageOperation.DELETE}
 
 
 class _QueueFlags(msgspec.Struct, frozen=True):
@@ -20,12 +25,14 @@ class _QueueFlags(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class QueueFacts:
-    """Queue owners and non-durable queues, by vhost. A definitions file has neither."""
+    """Queue owners, non-durable queues and the observed users of exchanges. A definitions file has none of these."""
 
     management_user: str = ""
     owners: Mapping[str, QueueOwners] = field(default_factory=dict)
     recent_owners: Mapping[str, QueueOwners] = field(default_factory=dict)
     non_durable: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    exchange_users: Mapping[tuple[str, str], Set[str]] = field(default_factory=dict)
+    vhosts_with_publishers: Set[str] = frozenset()
 
     def find_owners(self, vhost: str, queue: str) -> frozenset[str]:
         """Return a queue's observed owners. An idle owner loses the queue only to an owner that is still active."""
@@ -44,9 +51,17 @@ def load_queue_facts(broker: Broker, now_ms: int) -> QueueFacts:
         if flags.durable is False and not flags.exclusive:
             non_durable[vhost].append(name)
     own_users = {broker.username, broker.acting_username}
+    exchange_users, publishing = defaultdict[tuple[str, str], set[str]](set), set[str]()
+    uses = Observation.objects.filter(broker=broker, kind="exchange", operation__in=_USES).exclude(user__in=own_users)
+    for vhost, name, user, operation in uses.values_list("vhost", "name", "user", "operation").iterator():
+        exchange_users[vhost, name].add(user)
+        if operation == UsageOperation.PUBLISH:
+            publishing.add(vhost)
     return QueueFacts(
         broker.acting_username or broker.username,
         load_queue_owners(broker, 0, own_users),
         load_queue_owners(broker, now_ms - PERIOD_MS, own_users),
         dict(non_durable),
+        dict(exchange_users),
+        publishing,
     )

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence, Set
 from functools import cache, lru_cache
 from typing import Final
 
+from brokers.access.exchange_findings import OTHER_EXCHANGES, iter_exchange_findings
 from brokers.access.queue_facts import QueueFacts
 from brokers.libraries.client_names import list_name_prefixes
 from brokers.rabbitmq.own_queues import is_own_queue
@@ -18,6 +19,8 @@ from brokers.severity import Severity
 from brokers.units.plurals import format_count_with_noun
 
 OTHER_QUEUES: Final = "other_queues"
+# The findings that report a part of full permissions, once per user and vhost.
+OVERREACH_CODES: Final = frozenset({OTHER_QUEUES, OTHER_EXCHANGES})
 
 
 class QueueAudit:
@@ -41,8 +44,8 @@ class QueueAudit:
                 self._durable[vhost].find_reach(expression)
 
     def list_findings(self, facts: QueueFacts) -> list[AccessFinding]:
-        """Return at most one finding per user and vhost, also for users with full permissions."""
-        findings: list[AccessFinding] = []
+        """Return the findings about others' queues and exchanges, also for users with full permissions."""
+        findings = list(iter_exchange_findings(self._access, facts))
         administrators = {name for name, user in self._access.users.items() if "administrator" in user.tag_list}
         for vhost, rows in self._rows.items():
             queues = self._durable[vhost], self._build_name_set(facts.non_durable.get(vhost, ()))
@@ -56,9 +59,9 @@ class QueueAudit:
 
 
 def drop_covered_findings(findings: Iterable[AccessFinding], covering: Iterable[AccessFinding]) -> list[AccessFinding]:
-    """Drop each `other_queues` finding that an `everything` finding in `covering` already reports."""
+    """Drop each finding in OVERREACH_CODES that an `everything` finding in `covering` already reports."""
     covered = {(one.user, vhost) for one in covering if one.code == "everything" for vhost in one.names}
-    return [one for one in findings if one.code != OTHER_QUEUES or (one.user, one.vhost) not in covered]
+    return [one for one in findings if one.code not in OVERREACH_CODES or (one.user, one.vhost) not in covered]
 
 
 class _VhostAudit:

@@ -41,7 +41,11 @@ BINDING: Final = Reason("expected", "Redeclaring and binding the application’s
 DEAD_LETTER: Final = Reason("expected", "Dead-letter and alternate routes of the application’s objects")
 RETRY: Final = Reason("expected", "Republishing a failed message, or replying to a request")
 
-UNCLAIMED: Final = Reason("unverified", "No application was seen using these. They may be on an error path")
+UNCLAIMED: Final = Reason("unverified", "No application was seen reading these queues. They may be on an error path")
+UNPUBLISHED: Final = Reason(
+    "unverified",
+    "No publisher was seen, but other applications may consume from these. They may be on an error path",
+)
 UNATTRIBUTED: Final = Reason("unverified", "Used by a client that Warren couldn’t identify")
 REBINDING: Final = Reason("unverified", "The application may bind these at startup, which Warren couldn’t see")
 TARGET: Final = Reason("unverified", "The application may declare these queues before sending to them")

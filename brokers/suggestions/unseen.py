@@ -28,9 +28,9 @@ def find_unseen_needs(user: str, applications: Applications) -> Iterator[Need]:
         fetched = (name for name in objects.fetched if not applications.readers[name])
         yield from list_name_needs((CONFIGURE, READ), reasons.UNATTRIBUTED, fetched)
     idle_exchanges = applications.unclaimed & objects.exchanges
-    yield from list_name_needs(PUBLISH, reasons.UNCLAIMED, idle_exchanges)
+    yield from list_name_needs(PUBLISH, reasons.UNPUBLISHED, idle_exchanges)
     yield from list_name_needs((CONFIGURE,), reasons.UNCLAIMED, applications.find_unclaimed_queues(user))
-    yield from list_name_needs((WRITE,), reasons.UNCLAIMED, applications.idle_entry_exchanges)
+    yield from list_name_needs((WRITE,), reasons.UNPUBLISHED, applications.idle_entry_exchanges)
     yield from find_binding_needs(applications.idle_error_queues, objects, reasons.UNCLAIMED)
     if not objects.reports_rebinding:
         targets = _find_direct_targets(user, applications)

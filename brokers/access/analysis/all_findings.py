@@ -17,6 +17,7 @@ from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
 from brokers.access.queue_facts import QueueFacts, load_queue_facts
 from brokers.access.queue_findings import drop_covered_findings
+from brokers.access.revert_findings import iter_revert_findings
 from brokers.access.usage_findings import add_usage_findings
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, find_typo, has_full_permissions
@@ -49,6 +50,7 @@ def merge_overlapping_usage_findings(index: PermissionIndex, findings: list[Acce
     if index.broker is not None:
         facts = load_queue_facts(index.broker, now_ms)
         findings = add_usage_findings(index.broker, index.access, findings, now_ms)
+        findings += iter_revert_findings(index.broker, now_ms)
     per_vhost = index.queue_audit.list_findings(facts)
     # Full permissions must not rank below a part of them.
     severe = {(one.user, one.vhost) for one in per_vhost if one.severity is Severity.WARNING}

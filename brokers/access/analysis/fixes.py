@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
+from brokers.access.exchange_findings import OTHER_EXCHANGES
 from brokers.access.queue_findings import OTHER_QUEUES
 from brokers.rabbitmq.permissions.findings import TOPIC_CODES, AccessFinding
 
@@ -28,7 +29,7 @@ def get_edit_label(finding: AccessFinding, edit: str) -> str:
     """Return the label of the link to the edit form. A form that is prefilled with the current regex is no fix."""
     if edit.startswith("operation=delete_user"):
         return "Delete…"
-    return "Edit…" if finding.expression and not finding.fix else "Fix…"
+    return "Edit…" if (finding.expression or finding.patterns) and not finding.fix else "Fix…"
 
 
 def build_query_string_for_suggestion(finding: AccessFinding) -> str:
@@ -43,6 +44,10 @@ def build_query_string_for_fix(index: PermissionIndex, finding: AccessFinding) -
     """Return the query string that prefills the edit form with a finding's fix."""
     access, row = index.access, index.access.rows.get((finding.user, finding.vhost))
     place = {"user": finding.user, "vhost": finding.vhost}
+    if finding.code == OTHER_EXCHANGES and row is not None:
+        return urlencode(
+            {"operation": "set_permissions", **place, **{name: getattr(row, name) for name in PERMISSIONS}}
+        )
     if finding.code == "unused_permission" and not finding.fix:
         return ""
     if finding.code not in TOPIC_CODES and finding.permission in PERMISSIONS and row is not None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from brokers.access.exchange_findings import OTHER_EXCHANGES
 from brokers.access.plans.edits import Edit, EditError
 from brokers.access.plans.effects import (
     AccessEffect,
@@ -197,7 +198,9 @@ def _find_resolved_and_new_findings(
             remains = places <= had_access if places else finding == old.get(key)
             warnings.append(PlanWarning(finding.code, finding.severity, "Remains: " * remains + finding.says))
     for key, finding in old.items():
-        if key in new or _list_overreaching_rows(finding) & has_access:
+        row = new_access.rows.get((finding.user, finding.vhost))
+        is_covered = finding.code == OTHER_EXCHANGES and row is not None and has_full_permissions(row, access.engine)
+        if key in new or is_covered or _list_overreaching_rows(finding) & has_access:
             continue
         if kept := _list_remaining_excess(finding, new_access):
             where = f"{finding.user} in {finding.vhost}: {finding.permission}"

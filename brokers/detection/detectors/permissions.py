@@ -16,7 +16,7 @@ from brokers.access.analysis.fixes import (
     get_finding_key,
 )
 from brokers.access.analysis.index import PermissionIndex
-from brokers.access.queue_findings import OTHER_QUEUES
+from brokers.access.queue_findings import OVERREACH_CODES
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.nul_characters import replace_nul_characters
 from brokers.problems.faults import build_problem_code_for_permission_issue
@@ -33,7 +33,9 @@ _TITLES = {
     "invalid": "Invalid permission expression",
     "mistyped": "Mistyped permission",
     "no_access": "User has no access",
+    "other_exchanges": "User can delete other applications’ exchanges",
     "other_queues": "User has access to other queues",
+    "reverted": "Access change was reverted",
     "shared_account": "User is shared by several applications",
     "topic_mistyped": "Mistyped topic permission",
     "topic_slash": "Slash in a topic permission",
@@ -56,7 +58,7 @@ def find_permission_problems(context: Context) -> Result:
     index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
     findings = merge_usage_findings(index, compute_all_security_findings(index))
     # Only so many problems are stored, and one per user and vhost must not crowd out the others.
-    findings.sort(key=lambda finding: finding.code == OTHER_QUEUES)
+    findings.sort(key=lambda finding: finding.code in OVERREACH_CODES)
     urls = {name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "accept")}
     return Result([_build_finding(index, finding, urls) for finding in findings])
 

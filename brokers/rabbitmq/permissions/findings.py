@@ -178,7 +178,7 @@ def find_typo(access: AccessIndex, row: PermissionRow, permission: str, names: N
     if is_invalid:
         says += " It is not a valid regular expression, so it allows nothing."
     changes = [f"{verb} {format_name_list(found)}" for verb, found in (("allow", added), ("exclude", removed)) if found]
-    says += f" Use {_quote_regex_for_display(fix)}{' to ' if changes else ''}{' and '.join(changes)}."
+    says += f" Use {quote_regex_for_display(fix)}{' to ' if changes else ''}{' and '.join(changes)}."
     is_sure = is_invalid or repair.certainty >= (Certainty.POSSIBLE if changes else Certainty.CERTAIN)
     severity = Severity.WARNING if is_sure else Severity.NOTICE
     code = "invalid" if is_invalid else "mistyped"
@@ -197,14 +197,14 @@ def _find_valid_repair(text: str, names: NameSet, engine: Engine) -> Repair | No
 
 
 def _describe_repair(text: str, repair: Repair) -> str:
-    return f"{_quote_regex_for_display(text)} {join_as_english_list(repair.causes)}."
+    return f"{quote_regex_for_display(text)} {join_as_english_list(repair.causes)}."
 
 
 def _audit_regex_syntax(
     access: AccessIndex, row: PermissionRow, permission: str, names: NameSet
 ) -> Iterator[AccessFinding]:
     text = getattr(row, permission)
-    where = f"{row.user} in {row.vhost}: {permission} {_quote_regex_for_display(text)}"
+    where = f"{row.user} in {row.vhost}: {permission} {quote_regex_for_display(text)}"
     template = AccessFinding("", Severity.WARNING, "", row.user, row.vhost, permission, text)
     glob_fix = f"^{_escape_dots(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
     if match_expression(text, "x", access.engine).invalid:
@@ -226,10 +226,10 @@ def _audit_regex_syntax(
 def _explain_fix(finding: AccessFinding, fix: str, names: NameSet) -> AccessFinding:
     finding = offer_fix(finding, fix, names)
     if not finding.fix:
-        advice = f"No existing queue or exchange is affected, but {_quote_regex_for_display(fix)} is safer."
+        advice = f"No existing queue or exchange is affected, but {quote_regex_for_display(fix)} is safer."
         return replace(finding, says=f"{finding.says} {advice}")
     effect = f" to exclude {format_name_list(finding.excess)}" if finding.excess else ""
-    return replace(finding, says=f"{finding.says} Use {_quote_regex_for_display(finding.fix)}{effect}.")
+    return replace(finding, says=f"{finding.says} Use {quote_regex_for_display(finding.fix)}{effect}.")
 
 
 def _audit_unanchored_expression(
@@ -246,7 +246,7 @@ def _audit_unanchored_expression(
         return
     problem = f"matches {format_name_list(finding.excess)} because it is not anchored."
     if len(finding.excess) < len(matched):
-        yield replace(finding, says=f"{where} also {problem} Use {_quote_regex_for_display(fix)}.")
+        yield replace(finding, says=f"{where} also {problem} Use {quote_regex_for_display(fix)}.")
     elif not text.endswith("$"):
         # Anchored, the regex would match nothing, so only the user knows what was intended. A regex that ends with $
         # is meant to match suffixes, such as -dlq$.
@@ -303,12 +303,12 @@ def _audit_topic_permissions(access: AccessIndex) -> Iterator[AccessFinding]:
             repair = None if has_binding_key else _find_valid_repair(text, no_names, access.engine)
             fix = "".join(map(_replace_slash, TOKEN.findall(repair.fix if repair else text)))
             if repair:
-                says = f"{where} {_describe_repair(text, repair)} Use {_quote_regex_for_display(fix)}."
+                says = f"{where} {_describe_repair(text, repair)} Use {quote_regex_for_display(fix)}."
                 severity = Severity.WARNING if repair.certainty is Certainty.CERTAIN else Severity.NOTICE
                 yield AccessFinding("topic_mistyped", severity, says, user, vhost, permission, text, fix)
             elif fix != text:
                 says = (
-                    f"{where} {_quote_regex_for_display(text)} contains a slash, but RabbitMQ converts slashes in "
+                    f"{where} {quote_regex_for_display(text)} contains a slash, but RabbitMQ converts slashes in "
                     "MQTT topics to dots."
                 )
                 yield AccessFinding("topic_slash", Severity.WARNING, says, user, vhost, permission, text, fix)
@@ -327,7 +327,7 @@ def format_name_list(names: Sequence[str]) -> str:
     return f"{', '.join(names[:_NAMED])}{more}"
 
 
-def _quote_regex_for_display(expression: str) -> str:
+def quote_regex_for_display(expression: str) -> str:
     """Quote a regex for display, escaping control characters.
 
     Unlike `repr`, this doesn't double backslashes, so the user can copy the regex as shown.

@@ -20,7 +20,7 @@ from brokers.access.analysis.fixes import (
     get_finding_vhosts,
 )
 from brokers.access.analysis.index import PermissionIndex
-from brokers.access.queue_findings import OTHER_QUEUES
+from brokers.access.queue_findings import OVERREACH_CODES
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.access.queries.markup import render_quoted_text_as_code
@@ -34,7 +34,12 @@ WHY: Final[Mapping[str, str]] = {
     "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
     "mistyped": "RabbitMQ accepts any valid expression without a warning. The application only gets ACCESS_REFUSED.",
     "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
+    "other_exchanges": (
+        "Deleting an exchange also deletes its bindings. Remove these names from configure, unless the application "
+        "declares them, for example on an error path."
+    ),
     "other_queues": "Configure allows deleting a queue, and read allows purging it. Limit both to the user's queues.",
+    "reverted": "Operators, Terraform and definitions files overwrite what they manage. Change the source first.",
     "shared_account": (
         "Give each application its own user, so that you can narrow its permissions and rotate its password separately."
     ),
@@ -60,7 +65,9 @@ TITLES: Final[Mapping[str, str]] = {
     "invalid": "Invalid expressions",
     "mistyped": "Mistyped patterns",
     "no_access": "Users without access",
+    "other_exchanges": "Access to other exchanges",
     "other_queues": "Access to other queues",
+    "reverted": "Reverted changes",
     "shared_account": "Shared users",
     "topic_mistyped": "Mistyped topic patterns",
     "topic_slash": "Slashes in topics",
@@ -177,7 +184,7 @@ def filter_findings_by_vhost(findings: Sequence[AccessFinding], vhost: str) -> S
 
 def find_similar_findings(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:
     """Return the findings that are displayed in one group with `finding`, including `finding` itself."""
-    if not finding.expression and finding.code != OTHER_QUEUES:
+    if not finding.expression and finding.code not in OVERREACH_CODES:
         return [finding]
     return [other for other in findings if _get_grouping_key(other) == _get_grouping_key(finding)]
 
@@ -185,7 +192,7 @@ def find_similar_findings(finding: AccessFinding, findings: Iterable[AccessFindi
 def _get_grouping_key(finding: AccessFinding) -> tuple[str, ...]:
     if finding.expression:
         return finding.code, finding.permission, finding.expression
-    return finding.code, finding.user, "" if finding.code == OTHER_QUEUES else finding.vhost
+    return finding.code, finding.user, "" if finding.code in OVERREACH_CODES else finding.vhost
 
 
 def build_findings_page(

@@ -78,7 +78,7 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
 
     choose(worker, "Narrow")
     expect(dialog.get_by_label("Configure", exact=True)).to_have_value(re.compile("unused"))
-    expect(dialog.get_by_role("row", name="Unverified")).to_contain_text("No application was seen using")
+    expect(dialog.get_by_role("row", name="Unverified")).to_contain_text("They may be on an error path")
     dialog.get_by_role("button", name="Strict pattern for configure").click()
     violations += find_axe_violations(page)
     save("The worker declares only its own queue.", 1)

@@ -20,6 +20,7 @@ _DECISIONS: Final = {"narrow": "Narrow", "remove": "Remove", "keep": "Keep", "":
 _FINDINGS: Final = {
     "everything": "can read, purge and delete every queue in a vhost",
     OTHER_QUEUES: "can read, purge or delete queues of other applications, or queues with no known owner",
+    "other_exchanges": "can delete exchanges that only other applications were seen using",
 }
 
 
