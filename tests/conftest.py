@@ -37,6 +37,7 @@ hypothesis.settings.load_profile("patient")
 
 pytest_plugins = [
     "tests.support.dashboard_server",
+    "tests.support.audit_targets",
     "tests.support.browser",
     "tests.support.clock",
     "tests.support.periodic",

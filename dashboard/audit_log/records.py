@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Literal
 
@@ -17,6 +17,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.audit_log.models import AuditChange
 from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.labels import get_action_label
+from dashboard.audit_log.queries.targets import describe_target
 from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line
 
 # A bulk action can change thousands of objects. Lists and forwarded lines include this many of them.
@@ -59,6 +60,7 @@ class AuditRecord(BaseModel):
         description=f"True if more than {LISTED_CHANGES} objects changed. `GET /audit/{{id}}` returns all of them."
     )
     details: dict[str, Any] = Field(description="The request's parameters. The keys depend on the action.")
+    summary: str = Field(description="What was changed, and for whom, such as `Grant role: noor (operator on shop)`.")
 
 
 CSV_COLUMNS = tuple(name for name in AuditRecord.model_fields if name not in {"type", "changes_truncated"})
@@ -79,6 +81,7 @@ def build_audit_record(rights: Rights, entry: AuditEntry, *, all_changes: bool =
     """
     details, result = audit_queries.get_visible_details(rights, entry)
     changes = _list_object_changes(entry, details)
+    label, target = get_action_label(entry.action), describe_target(entry, details, list_changed_fields(changes))
     return AuditRecord(
         id=entry.pk,
         at=_format_rfc3339(entry.at),
@@ -88,7 +91,7 @@ def build_audit_record(rights: Rights, entry: AuditEntry, *, all_changes: bool =
         via=entry.via,
         ip_address=entry.address,
         action=entry.action,
-        action_label=get_action_label(entry.action),
+        action_label=label,
         broker=entry.broker_name or None,
         broker_id=entry.broker_id,
         vhost=entry.vhost or None,
@@ -98,7 +101,15 @@ def build_audit_record(rights: Rights, entry: AuditEntry, *, all_changes: bool =
         changes=changes if all_changes else changes[:LISTED_CHANGES],
         changes_truncated=not all_changes and len(changes) > LISTED_CHANGES,
         details=details,
+        summary=f"{label}: {target}" if target else label,
     )
+
+
+def list_changed_fields(changes: Sequence[ObjectChange]) -> list[str]:
+    """Return the names of the changed fields if the action edited exactly one object."""
+    if len(changes) != 1 or changes[0].before is None or changes[0].after is None:
+        return []
+    return sorted(changes[0].before | changes[0].after)
 
 
 def iter_csv_chunks(rights: Rights, entries: QuerySet[AuditEntry]) -> Iterator[bytes]:

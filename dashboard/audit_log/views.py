@@ -19,11 +19,13 @@ from dashboard.audit_log.forms import AuditFilterForm
 from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
 from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.targets import describe_target
 from dashboard.audit_log.records import (
     LISTED_CHANGES,
     AuditRecord,
     ObjectChange,
     build_audit_record,
+    list_changed_fields,
     prefetch_entry_details,
 )
 from dashboard.core.ids import parse_whole_number
@@ -65,6 +67,14 @@ class AuditRow:
     details: str
     changes: list[ObjectChangeRow]
     is_truncated: bool
+    changed_fields: list[str]
+
+    @property
+    def target(self) -> str:
+        """What the action changed, and for whom. Empty if that would only repeat the member's name."""
+        entry = self.activity.entry
+        target = describe_target(entry, self.activity.details, () if self.has_inline_changes else self.changed_fields)
+        return "" if target == entry.who and not entry.broker_name else target
 
     @property
     def has_inline_changes(self) -> bool:
@@ -104,7 +114,8 @@ def audit_log_page(request: HttpRequest) -> HttpResponse:
 def _build_audit_row(activity: VisibleAuditEntry, record: AuditRecord) -> AuditRow:
     details = json.dumps(record.details, ensure_ascii=False, indent=1) if record.details else ""
     changes = [_build_change_row(change) for change in record.changes]
-    return AuditRow(activity, *_STATES[activity.state], details, changes, record.changes_truncated)
+    fields = list_changed_fields(record.changes)
+    return AuditRow(activity, *_STATES[activity.state], details, changes, record.changes_truncated, fields)
 
 
 def _build_change_row(change: ObjectChange) -> ObjectChangeRow:

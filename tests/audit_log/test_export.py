@@ -27,7 +27,7 @@ def test_page_can_be_filtered_by_local_date_and_object(client: Any) -> None:
         AuditEntry.objects.filter(pk=entry(action, subject=subject).pk).update(
             at=datetime(2026, 3, 1, hour, tzinfo=UTC)
         )
-    with act(get_command_line_actor(), "bulk", needs=None, subject="2 queues") as done:
+    with act(get_command_line_actor(), "bulk", needs=None, subject="2 queues", intent={"names": ["a", "b"]}) as done:
         done.record_change({"durable": True}, None, "orders.retry")
     client.cookies["tz"] = "Asia/Tokyo"
     assert list_visible_actions(client, admin, "?start=2026-03-01&end=2026-03-01") == ["evening"]

@@ -15,8 +15,12 @@ from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
+from dashboard.access.queries.findings import TITLES
 from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
+
+_NAMES_LOGGED = 100
 
 
 def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding], reason: str, days: int) -> None:
@@ -24,6 +28,9 @@ def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding]
     first = findings[0]
     intent = {
         "code": first.code,
+        "finding": TITLES.get(first.code, first.code),
+        "names": sorted({finding.user for finding in findings})[:_NAMES_LOGGED],
+        "vhost": sorted({finding.vhost for finding in findings})[:_NAMES_LOGGED],
         "expression": first.expression,
         "findings": len(findings),
         "reason": reason,
@@ -56,6 +63,11 @@ def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding]
 
 def revoke_risk_acceptance(actor: Actor, risk: AcceptedRisk) -> None:
     """Turn an accepted risk back into an open finding. Raises RefusedError."""
-    with act(actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user) as done:
+    # A refused attempt would show the finding's user in the member's own audit log.
+    require_role(actor.rights, Role.OPERATOR, risk.broker)
+    intent = {"code": risk.code, "finding": TITLES.get(risk.code, risk.code), "vhost": risk.vhost}
+    with act(
+        actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user, intent=intent
+    ) as done:
         risk.delete()
         done.detail = "Finding reopened."

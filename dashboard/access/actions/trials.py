@@ -18,6 +18,7 @@ from brokers.access.trials.results import read_trial_results
 from brokers.rabbitmq.errors import BrokerError
 from brokers.reviews.reading import ReviewError
 from brokers.reviews.trials import create_plan_and_continue_trial, replace_plan_and_decision
+from dashboard.access.actions.changes import summarize_plan_for_audit_log
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 
@@ -65,7 +66,8 @@ def allow_operation(actor: Actor, trial: Trial, key: str, *, with_configure: boo
 
 @contextmanager
 def _audit(actor: Actor, action: str, plan: Plan) -> Iterator[AuditedAction]:
-    with act(actor, action, needs=Role.ADMINISTRATOR, broker=plan.broker, subject=f"plan {plan.pk}") as done:
+    subject, intent = f"plan {plan.pk}", summarize_plan_for_audit_log(plan)
+    with act(actor, action, needs=Role.ADMINISTRATOR, broker=plan.broker, subject=subject, intent=intent) as done:
         try:
             yield done
         except BrokerError as error:

@@ -37,7 +37,8 @@ def acknowledge_alerts(actor: Actor, alerts: Sequence[Alert], comment: str = "")
     count = 0
     for (broker, vhost), some in places.items():
         subject = some[0].object if len(some) == 1 else f"{len(some)} alerts"
-        intent = {"comment": comment, "alerts": [alert.pk for alert in some[:100]]}
+        listed = some[:100]
+        intent = {"comment": comment, "alerts": [one.pk for one in listed], "names": [one.object for one in listed]}
         with act(
             actor, "alert.acknowledge", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent
         ):
@@ -155,5 +156,6 @@ def end_silence(actor: Actor, silence: Silence) -> None:
     broker = Broker.objects.filter(name=name).first() if name else None
     vhost = unescape_glob(silence.vhost) if broker else ""
     subject = silence.object or silence.reason
-    with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject):
+    intent = {"reason": silence.reason, "rule": silence.rule.name if silence.rule else ""}
+    with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent):
         silences.end_silence(silence)

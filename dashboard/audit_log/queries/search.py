@@ -162,6 +162,9 @@ def get_visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, An
     """Return an audit entry's details and result message, hiding names that the user may not see."""
     # Earlier releases stored passwords in the query of a URI.
     intent: dict[str, Any] = hide_secrets(entry.intent)
+    if entry.action.startswith("access.") and not rights.has_role(Role.OPERATOR, entry.broker_id, entry.vhost or None):
+        # Members see their own refused attempts, and a plan or finding can name any user or vhost of the broker.
+        intent = {}
     if _mentions_hidden_vhost(rights, entry):
         return {name: value for name, value in intent.items() if name not in _PLACE} | {"to": HIDDEN_PLACE}, ""
     # A broker's error messages name its nodes, which only users with access to the whole broker may see.

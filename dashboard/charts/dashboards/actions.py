@@ -107,7 +107,7 @@ def apply_dashboards(
     if dry_run:
         return plan_import(Viewer(actor.rights), documents, shared=shared, prune=prune).difference
     subject = f"{len(documents)} {pluralize('dashboard', len(documents))}"
-    with _audit(actor, "dashboard.apply", subject) as (viewer, done):
+    with _audit(actor, "dashboard.apply", subject, names=[one.name for one in documents]) as (viewer, done):
         plan = plan_import(viewer, documents, shared=shared, prune=prune, lock=True)
         for dashboard, panels in plan.to_save:
             before = describe_dashboard(viewer, dashboard) if dashboard.pk else None
@@ -123,8 +123,8 @@ def apply_dashboards(
 
 
 @contextmanager
-def _audit(actor: Actor, action: str, subject: str) -> Iterator[tuple[Viewer, AuditedAction]]:
-    with act(actor, action, needs=None, subject=subject) as done, transaction.atomic():
+def _audit(actor: Actor, action: str, subject: str, **intent: object) -> Iterator[tuple[Viewer, AuditedAction]]:
+    with act(actor, action, needs=None, subject=subject, intent=intent) as done, transaction.atomic():
         yield Viewer(actor.rights), done
 
 

@@ -36,6 +36,7 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.targets import describe_target
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.api.quantities import Count, Hours
 from dashboard.integrations.mcp.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
@@ -311,8 +312,8 @@ def changes(hours: Hours = 24) -> str:
     if not _has_role_in_every_granted_scope(asker.rights, Role.ADMINISTRATOR):
         lines.append("Changes by other users are listed only where you have the administrator role.")
     for entry in rows[:_MOST]:
-        where = " ".join(filter(None, (entry.broker_name, entry.vhost, entry.subject)))
-        _, detail = audit_queries.get_visible_details(asker.rights, entry)
+        details, detail = audit_queries.get_visible_details(asker.rights, entry)
+        where = " ".join(dict.fromkeys(filter(None, (entry.broker_name, entry.vhost, describe_target(entry, details)))))
         outcome = "" if entry.outcome == ActionOutcome.DONE else f"{entry.outcome.capitalize() or 'No outcome yet'}. "
         lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {outcome}{detail}")
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:audit"))])

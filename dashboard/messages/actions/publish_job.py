@@ -79,6 +79,7 @@ def stop_publish_job(actor: Actor, job: Job) -> None:
         broker=job.broker,
         vhost=job.params["vhost"],
         subject=f"job {job.pk}",
+        intent={"exchange": job.params["exchange"] or "(default)", "key": job.params["key"]},
     ) as done:
         try:
             stopped = jobs.cancel_job(job.pk)

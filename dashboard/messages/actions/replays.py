@@ -386,7 +386,7 @@ def _audit_job_action(
         broker=job.broker,
         vhost=str(job.params.get("vhost", "")),
         subject=f"replay {job.pk}",
-        intent=intent,
+        intent={"queue": job.params.get("queue", ""), **(intent or {})},
         also=_get_target_broker_and_vhost(job) if sends else None,
     )
 

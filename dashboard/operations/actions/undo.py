@@ -83,7 +83,9 @@ def undo_audit_entry(
         allowance = require_confirmation(actor, counted, consent)
         if allowance.unlimited and deleted:
             allowance = Allowance.from_losses(counted.losses)
-        intent = {"undoes": entry.pk, **allowance.to_audit_log_details()}
+        # The subject of a bulk action or an import is only a count.
+        named = {key: entry.intent[key] for key in ("names", "steps") if key in entry.intent}
+        intent = {"undoes": entry.pk, **named, **allowance.to_audit_log_details()}
         with audit_operation(
             actor,
             broker,

@@ -153,15 +153,16 @@ def _audit_problem_action(
 ) -> AbstractContextManager[AuditedAction]:
     first = problems[0]
     # Viewers may see the subject, but not the names of a broker's users.
-    name = first.title if first.source == Source.PERMISSIONS else first.fault.name or first.title
+    listed = problems[:100]
+    names = [one.title if one.source == Source.PERMISSIONS else one.fault.name or one.title for one in listed]
     return act(
         actor,
         action,
         needs=Role.OPERATOR,
         broker=first.broker,
         vhost=first.fault.vhost,
-        subject=name if len(problems) == 1 else f"{len(problems):,} problems",
-        intent={"problem": first.title, "keys": [problem.fault.key for problem in problems[:100]], **intent},
+        subject=names[0] if len(problems) == 1 else f"{len(problems):,} problems",
+        intent={"problem": first.title, "keys": [one.fault.key for one in listed], "names": names, **intent},
     )
 
 

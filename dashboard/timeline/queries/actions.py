@@ -22,8 +22,10 @@ from brokers.timeline.state import POLICY_KINDS
 from dashboard.accounts.audit import ActionOutcome, ActionSource
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
+from dashboard.audit_log.models import AuditChange
 from dashboard.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
 from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.targets import describe_target, has_only_id
 from dashboard.timeline.queries.appearance import get_changed_object_url, get_label_and_icon
 from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import MESSAGE_ACTIONS, EventScope, EventSelection
@@ -108,7 +110,10 @@ def _build_search_filter(selection: EventSelection) -> Q:
     named = AffectedObject.objects.filter(selection.build_search_filter("name")).values("entry")
     whole = [broker_id for broker_id in selection.brokers if selection.rights.can_see_whole_broker(broker_id)]
     is_readable = Q(broker_id__in=whole) | ~Q(action__startswith="connection.")
-    return is_readable & (selection.build_search_filter("subject", "who", "action") | Q(pk__in=named))
+    # A plan's subject is only its number.
+    changed = AuditChange.objects.filter(selection.build_search_filter("subject"), entry=OuterRef("pk"))
+    in_plan = Q(action__startswith="access.") & Q(Exists(changed))
+    return is_readable & (selection.build_search_filter("subject", "who", "action") | Q(pk__in=named) | in_plan)
 
 
 def _build_object_filter(since_ms: int | None, place: EventScope) -> Q:
@@ -159,7 +164,10 @@ def _build_event(selection: EventSelection, activity: VisibleAuditEntry, policy:
         ):
             result = ""
         subject = "" if entry.action.startswith("connection.") else subject
-    title, detail = f"{activity.label}: {subject}" if subject else activity.label, result
+    # Details can name users, nodes and other vhosts.
+    is_operator = selection.rights.has_role(Role.OPERATOR, broker_id)
+    target = describe_target(entry, activity.details) if is_operator and subject else subject
+    title, detail = f"{activity.label}: {target}" if target else activity.label, result
     if policy is not None and activity.state == ActionOutcome.DONE:
         title = format_change_title(policy.kind, policy.name, policy.before, policy.after)
         title, detail = f"{title} by undo" if is_undo else title, describe_difference(policy.before, policy.after)
@@ -173,7 +181,7 @@ def _build_event(selection: EventSelection, activity: VisibleAuditEntry, policy:
         action=entry.action,
         title=title,
         label=label,
-        summary=subject,
+        summary=target if has_only_id(entry) else subject,
         icon=icon,
         detail=" · ".join(filter(None, ("" if activity.state == ActionOutcome.DONE else activity.state_label, detail))),
         who=entry.who + _VIA.get(entry.via, ""),
@@ -183,14 +191,20 @@ def _build_event(selection: EventSelection, activity: VisibleAuditEntry, policy:
         url=_get_entry_url(entry),
         undo_url=activity.undo_url,
         is_undone=activity.is_undone,
+        plan_id=_get_plan_id(entry),
     )
+
+
+def _get_plan_id(entry: AuditEntry) -> int | None:
+    number = entry.subject.removeprefix("plan ")
+    return int(number) if entry.action.startswith("access.") and number.isdecimal() else None
 
 
 def _get_entry_url(entry: AuditEntry) -> str:
     if replay_id := getattr(entry, "replay_id", None):
         return reverse("pages:replay", args=[replay_id])
-    if entry.action.startswith("access.") and (plan_id := entry.subject.removeprefix("plan ")).isdigit():
-        return reverse("pages:access_plan", args=[entry.broker_id, int(plan_id)])
+    if plan_id := _get_plan_id(entry):
+        return reverse("pages:access_plan", args=[entry.broker_id, plan_id])
     if "names" in entry.intent or entry.action.endswith(".undo"):
         return ""
     return get_changed_object_url(entry.broker_id or 0, entry.vhost, entry.action, entry.subject)

@@ -77,6 +77,8 @@ class Event:
     undo_url: str = ""
     is_undone: bool = False
     remove_url: str = ""
+    # The access plan that an action applied.
+    plan_id: int | None = None
     # How long before a problem the event happened, such as "7 min before".
     lead_time: str = ""
 

@@ -133,8 +133,7 @@ def _has_changed_limits(event: Event, problem: Problem) -> bool:
     changes = AccessChange.objects.filter(own, broker_id=fault.broker_id)
     if event.position.source == "access":
         return changes.filter(at_ms=event.at_ms, vhost=event.vhost).exists()
-    plan = event.summary.removeprefix("plan ")
-    return plan.isdecimal() and changes.filter(plan_id=int(plan)).exists()
+    return event.plan_id is not None and changes.filter(plan_id=event.plan_id).exists()
 
 
 def _narrow_to_targets(event: Event, targets: Sequence[TimelineTarget]) -> Event:
