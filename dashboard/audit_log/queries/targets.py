@@ -46,6 +46,7 @@ _PHRASES: Final = {
     "finding": "{}",
     "decision": "decision: {}",
     "header": "header {}",
+    "format": "as {}",
     "browser": "{}",
     "reason": "reason: {}",
 }
@@ -59,14 +60,14 @@ _ACCESS_CHANGE: Final = re.compile(r"(.+?): (created|deleted|changed|set|cleared
 
 def describe_target(entry: AuditEntry, details: Mapping[str, Any], changed_fields: Sequence[str] = ()) -> str:
     """Return text such as "noor (operator on shop)". Pass only the `details` that the reader may see."""
-    subject = entry.subject or entry.vhost or entry.broker_name
+    subject = entry.subject or entry.vhost
     facts = list(_iter_facts(details, shown=(subject, entry.vhost)))
     if changed_fields:
         facts.append(f"changed: {_format_list(changed_fields)}")
     if facts and (not subject or has_only_id(entry)):
         subject, facts = facts[0], [*facts[1:], subject]
     more = "; ".join(filter(None, facts))
-    return f"{subject} ({more})" if more else subject
+    return f"{subject} ({more})" if more else subject or entry.broker_name
 
 
 def has_only_id(entry: AuditEntry) -> bool:
