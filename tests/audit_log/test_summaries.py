@@ -11,8 +11,11 @@ from hypothesis import strategies as st
 from brokers.access.records import Change, Key, RecordKind
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.alerts.actions.channels import save_channel
 from dashboard.audit_log.queries import labels, targets
 from dashboard.common.permission_changes import describe_change
+from tests.alerts.receivers import http_receiver
+from tests.alerts.rows import make_webhook
 from tests.audit_log.test_audit_page import entry
 from tests.audit_log.test_export import read_csv
 from tests.shell.api.conftest import make_api_client
@@ -31,7 +34,7 @@ PLAN = {
         str(describe_change(Change(Key(RecordKind.VHOST, "", "old", ""), {}, None))),
     ]
 }
-PLAN_TARGET = "mailer in shop, user billing: created, with a new password, legacy in mill: cleared, … (plan 1)"
+PLAN_TARGET = "mailer in shop, user billing created with a new password, legacy in mill cleared, … (plan 1)"
 
 
 @all_cases(
@@ -86,6 +89,16 @@ def test_large_edit_names_its_fields() -> None:
         done.record_change({}, dict.fromkeys(("members", "notify", "queues", "runbook"), "new"))
     page = signed_in(make_user("mara", Role.ADMINISTRATOR)).get("/settings/audit").text
     assert ">Pay (changed: members, notify, queues, …)<" in page
+
+
+def test_channel_edit_names_its_changes_without_their_secrets() -> None:
+    with http_receiver() as receiver:
+        settings = {"url": f"{receiver.url}?hush=1", "signing_secret": "hush" * 8}
+        save_channel(get_command_line_actor(), "ops", "webhook", settings, {"least": "critical"}, make_webhook("ops"))
+    [record] = make_api_client(make_user("mara", Role.ADMINISTRATOR)).get("/audit?action=channel.change")["items"]
+    assert record["summary"] == "Edit notification channel: ops (changed: least, settings.signing_secret, settings.url)"
+    assert record["changes"][0]["after"]["least"] == "critical"
+    assert "hush" not in str(record)
 
 
 def test_action_that_names_only_an_id_fails_its_test() -> None:

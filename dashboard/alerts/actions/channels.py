@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 
 from django.db import transaction
 from django.db.models import Q
+from msgspec.structs import asdict
 
 from brokers.alerts.channels import services
+from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.delivery import DeliveryResult, send_test
 from brokers.alerts.models import Channel, Rule
 from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
 from brokers.text.wording import format_truncated_list
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import HIDDEN, ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 
 _NAMED = 5
+_AUDITED_COLUMNS = ("name", "enabled", "fallback", "least", "problems", "message_text")
 
 
 def save_channel(
@@ -33,17 +37,35 @@ def save_channel(
     so is a channel that is being enabled. If the check fails, the result's `last_error` has the reason.
     """
     action = "channel.change" if channel is not None else "channel.add"
-    with act(actor, action, needs=Role.ADMINISTRATOR, subject=name, intent={"kind": kind, **(columns or {})}):
+    with act(actor, action, needs=Role.ADMINISTRATOR, subject=name, intent={"kind": kind, **(columns or {})}) as done:
         if channel is None:
             channel = services.create_channel(name, kind, settings or {}, by_whom=actor.who, **(columns or {}))
         else:
-            old_name = channel.name
+            old_name, before = channel.name, _read_fields(channel)
             with transaction.atomic():
                 services.update_channel(channel, settings, by_whom=actor.who, name=name, **(columns or {}))
                 team_storage.update_teams_for_renamed_channel(old_name, channel.name)
+            _record_change(done, before, _read_fields(channel))
     if settings is not None or (columns or {}).get("enabled"):
         services.check_channel(channel)
     return channel
+
+
+def _read_fields(channel: Channel) -> dict[str, object]:
+    fields = {name: getattr(channel, name) for name in _AUDITED_COLUMNS}
+    # If the key is lost, all settings count as new.
+    with suppress(DeliveryError):
+        fields |= {f"settings.{name}": value for name, value in asdict(services.decrypt_settings(channel)).items()}
+    return fields
+
+
+def _record_change(done: AuditedAction, before: Mapping[str, object], after: Mapping[str, object]) -> None:
+    """Record the old and new columns, but only the names of the changed settings."""
+    changed = [name for name in after if before.get(name) != after[name]]
+    done.record_change(
+        {name: before[name] if name in _AUDITED_COLUMNS else HIDDEN for name in changed},
+        {name: after[name] if name in _AUDITED_COLUMNS else "changed" for name in changed},
+    )
 
 
 def enable_problem_notifications(actor: Actor) -> None:

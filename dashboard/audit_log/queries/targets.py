@@ -19,6 +19,8 @@ _PHRASES: Final = {
     "steps": "{}",
     "queue": "{}",
     "queues": "{}",
+    "include": "{}",
+    "exclude": "except {}",
     "vhosts": "{}",
     "patterns": "{}",
     "added": "added: {}",
@@ -56,6 +58,7 @@ _LISTED: Final = 3
 _ID: Final = re.compile(r"(plan|replay|job) \d+")
 # A stored `ChangeDescription`, up to its values.
 _ACCESS_CHANGE: Final = re.compile(r"(.+?): (created|deleted|changed|set|cleared|new password)([^(]*)", re.DOTALL)
+_VERBS: Final = {"changed": "", "new password": "has a new password"}
 
 
 def describe_target(entry: AuditEntry, details: Mapping[str, Any], changed_fields: Sequence[str] = ()) -> str:
@@ -109,9 +112,9 @@ def _shorten_access_change(text: str) -> str:
     match = _ACCESS_CHANGE.match(text)
     if match is None:
         return text
-    what, did = match[1].removeprefix("Permissions of "), f"{match[2]}{match[3]}".strip()
-    what = what if what != match[1] else f"{what[:1].lower()}{what[1:]}"
-    return what if did == "changed" else f"{what}: {did}"
+    what = f"{match[1][:1].lower()}{match[1][1:]}".removeprefix("permissions of ")
+    did = f"{match[2]}{match[3]}".replace(",", "").strip()
+    return f"{what} {_VERBS.get(did, did)}".strip()
 
 
 def _format_list(names: Sequence[str]) -> str:
