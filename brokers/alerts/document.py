@@ -41,7 +41,7 @@ from brokers.usual.read import has_usual_range
 STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"
 LONGEST_WINDOW_MS = DAY_MS
-_LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
+LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
 
 
 def validate_single_line(text: str) -> str:
@@ -150,7 +150,7 @@ def _stringify_label_values(labels: object) -> object:
 
 def _validate_labels(labels: dict[str, str]) -> dict[str, str]:
     for name in labels:
-        if not _LABEL_NAME.fullmatch(name):
+        if not LABEL_NAME.fullmatch(name):
             raise ValueError(f"Invalid label name {name[:80]!r}. Use letters, digits and _, and start with a letter.")
     return {name: value for name, value in sorted(labels.items()) if value}
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
+from brokers.alerts.prometheus.names import adopt_earlier_names
 from brokers.alerts.prometheus.result import IMPORTED, Conversion
 from brokers.alerts.prometheus.sources import find_rules
 from brokers.alerts.rules_file import RulesFileError, decode_file, read_rules
@@ -68,7 +69,9 @@ def prepare_import(data: bytes, broker: str = "", *, prune: bool = False, is_acc
     if prune:
         raise RulesFileError(["Pruning would delete every rule that isn't in this Prometheus file. Import without it."])
     stored = {rule.name: rule for rule in Rule.objects.all()}
-    return _collect_rules([_reconcile(item, stored) for item in file.conversions])
+    names = {rule.name for rule in file.documents}
+    unclaimed = {name: rule for name, rule in stored.items() if _is_imported(rule) and name not in names}
+    return _collect_rules([_reconcile(item, stored, unclaimed) for item in file.conversions])
 
 
 def _collect_rules(conversions: list[Conversion]) -> ImportFile:
@@ -78,11 +81,15 @@ def _collect_rules(conversions: list[Conversion]) -> ImportFile:
     raise RulesFileError(["No Prometheus rule could be converted.", *reasons])
 
 
-def _reconcile(item: Conversion, stored: Mapping[str, Rule]) -> Conversion:
+def _is_imported(rule: Rule) -> bool:
+    return IMPORTED in rule.note and not rule.self_service
+
+
+def _reconcile(item: Conversion, stored: Mapping[str, Rule], unclaimed: dict[str, Rule]) -> Conversion:
     rules = []
-    for document in item.rules:
+    for document in (part for rule in item.rules for part in adopt_earlier_names(item.name, rule, unclaimed, stored)):
         rule = stored.get(document.name)
-        if rule and (rule.self_service or IMPORTED not in rule.note):
+        if rule and not _is_imported(rule):
             reason = f"Warren has its own rule named “{rule.name}”. Rename one of the two."
             return replace(item, rules=(), differences=(), reason=reason)
         rules.append(_keep_settings(document, rule_to_document(rule)) if rule else document)
@@ -94,6 +101,7 @@ def _keep_settings(new: RuleDocument, old: RuleDocument) -> RuleDocument:
         "broker": not new.broker,
         "escalate_to": new.severity is Severity.CRITICAL,
         "notify_owners": new.kind not in {Kind.NODE, Kind.BROKER},
+        "work_queues_only": new.kind is Kind.QUEUE,
         "clear": all(getattr(new, name) == getattr(old, name) for name in ("measure", "above", "below")),
     }
     names = (*_KEPT, *(name for name, applies in still_applies.items() if applies))

@@ -12,7 +12,7 @@ from typing import Final
 from brokers.alerts.prometheus.promql import NotConvertibleError
 from brokers.units.patterns import escape_glob
 
-MOST_GLOBS: Final = 20
+MOST_GLOBS: Final = 200
 _PART: Final = re.compile(r"\.[*+]\??|\(\?:|\\.|\[\^?(?:\w-\w|[\w./])+-?\]|.", re.DOTALL)
 _CLASSES: Final = {".": "?", ".*": "*", ".*?": "*", ".+": "?*", ".+?": "?*", r"\d": "[0-9]", r"\w": "[0-9A-Za-z_]"}
 

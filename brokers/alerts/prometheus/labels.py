@@ -1,15 +1,16 @@
-"""Converts label matchers to a rule's vhost and name patterns."""
+"""Converts label matchers to a rule's selection."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import promql_parser as ast
 
 from brokers.alerts.prometheus.globs import convert_regex
 from brokers.alerts.prometheus.promql import UNRENDERED, UNRENDERED_REASON, NotConvertibleError
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.units.patterns import escape_glob
 
@@ -21,14 +22,13 @@ DATA_LABELS: Final = frozenset(
 SCOPE_LABELS: Final = {
     Kind.QUEUE: {"vhost": "vhost", "queue": "object"},
     Kind.EXCHANGE: {"vhost": "vhost", "exchange": "object"},
-    Kind.VHOST: {"vhost": "vhost"},
+    Kind.VHOST: {"vhost": "object"},
     Kind.NODE: {"rabbitmq_node": "object"},
     Kind.BROKER: {},
 }
-# Labels with these words identify a scrape target. Dropping another matcher could widen a rule to all queues.
-_TARGET_WORD: Final = re.compile(
-    r"job|service|namespace|cluster|env|environment|app|application|release|container|endpoint|region|zone|dc|"
-    r"datacenter|site|stage|project|tenant|team|kubernetes|k8s|prometheus|self|instance|pod|node|host|hostname"
+# Dropping a matcher on one of these labels would widen a rule. Other labels come from the scrape configuration.
+_OBJECT_LABEL: Final = re.compile(
+    r".*(queue|vhost|exchange).*|name|type|state|status|peer|user|consumer_tag|(rabbitmq|erlang)_version", re.IGNORECASE
 )
 _OPERATORS: Final = (
     (ast.MatchOp.Equal, "="),
@@ -68,29 +68,43 @@ def read_matchers(selector: ast.VectorSelector) -> frozenset[Matcher]:
     return frozenset(matchers)
 
 
-def convert_matchers(kind: Kind, matchers: Collection[Matcher]) -> tuple[list[dict[str, str]], list[Matcher]]:
-    """Return the `vhost` and `object` of each rule that the matchers require, and the matchers that were dropped."""
-    scopes: list[dict[str, str]] = [{}]
-    dropped = []
-    for matcher in sorted(matchers):
-        if field := SCOPE_LABELS[kind].get(matcher.label):
-            globs = _convert_to_globs(matcher)
-            if field in scopes[0]:
-                raise NotConvertibleError(f"A rule has one {matcher.label} pattern, but there are several matchers.")
-            scopes = [{**scope, field: glob} for scope in scopes for glob in globs]
-        elif any(map(_TARGET_WORD.fullmatch, matcher.label.lower().split("_"))):
-            dropped.append(matcher)
+def list_scope_matchers(kind: Kind, matchers: Collection[Matcher]) -> list[Matcher]:
+    """Return the matchers that select objects of this kind by vhost or name."""
+    return [item for item in sorted(matchers) if item.label in SCOPE_LABELS[kind]]
+
+
+def list_target_matchers(kind: Kind, matchers: Collection[Matcher]) -> list[Matcher]:
+    """Return the matchers that select scrape targets. Raises NotConvertibleError if one selects anything else."""
+    others = [item for item in sorted(matchers) if item.label not in SCOPE_LABELS[kind]]
+    for item in others:
+        if item.label in DATA_LABELS or _OBJECT_LABEL.fullmatch(item.label):
+            raise NotConvertibleError(f"Warren can't filter this metric by {item}. Remove the matcher if you can.")
+    return others
+
+
+def convert_matchers(kind: Kind, matchers: Collection[Matcher]) -> list[dict[str, Any]]:
+    """Return the selection fields of one rule for each vhost pattern. Raises NotConvertibleError."""
+    included: dict[str, list[str]] = {}
+    excluded: list[str] = []
+    for matcher in list_scope_matchers(kind, matchers):
+        field, globs = SCOPE_LABELS[kind][matcher.label], _convert_to_globs(matcher)
+        if not matcher.operator.startswith("!"):
+            if included.setdefault(field, globs) != globs:
+                raise NotConvertibleError(f"Warren can't combine several {matcher.label} patterns that must all match.")
+        elif field == "vhost":
+            raise NotConvertibleError(f"A {kind} rule can't exclude vhosts, as {matcher} does. List those to include.")
         else:
-            raise NotConvertibleError(f"Warren can't filter this metric by {matcher}. Remove the matcher if you can.")
-    return scopes, dropped
+            excluded += globs
+    names = NameSelection.from_fields("", included.get("object", ()), excluded).to_fields("object")
+    if kind is Kind.VHOST:
+        return [names | {"vhost": names["object"], "object": ""}]
+    return [names | {"vhost": vhost} for vhost in included.get("vhost", [""])]
 
 
 def _convert_to_globs(matcher: Matcher) -> list[str]:
     if UNRENDERED in matcher.value:
         raise NotConvertibleError(UNRENDERED_REASON)
-    if matcher.operator.startswith("!"):
-        raise NotConvertibleError(f"A name pattern can't exclude names, as {matcher} does. List the names to include.")
-    globs = [escape_glob(matcher.value)] if matcher.operator == "=" else convert_regex(matcher.value)
+    globs = convert_regex(matcher.value) if matcher.operator.endswith("~") else [escape_glob(matcher.value)]
     if "" in globs:
-        raise NotConvertibleError(f"A name pattern can't select an empty name, as {matcher} does.")
+        raise NotConvertibleError(f"A name pattern can't match an empty name, as {matcher} does.")
     return globs

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from brokers.alerts.document import LABEL_NAME
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
 from brokers.severity import Severity
@@ -17,6 +18,7 @@ _SEVERITIES: Final = {
     ),
     **dict.fromkeys(("notice", "info", "informational", "none", "low", "p4", "p5"), Severity.NOTICE),
 }
+_FIXED_VALUE: Final = re.compile(r"(?!.*\{\{)[^\r\n]{0,1000}")
 _LONGEST_TEXT: Final = 3000
 _LONGEST_LINKS: Final = 900
 # Helm values escape Prometheus's placeholders as {{ "{{ $value }}" }}.
@@ -26,6 +28,15 @@ _VARIABLE: Final = re.compile(r"[$.]labels\.(\w+)|[$.](value|labels)\b", re.IGNO
 
 def get_severity(source: SourceRule) -> Severity:
     return _SEVERITIES.get(source.labels.get("severity", "").lower(), Severity.WARNING)
+
+
+def get_labels(source: SourceRule) -> dict[str, str]:
+    """Return the labels that have a fixed, one-line value. The severity has a field of its own."""
+    return {
+        name: value
+        for name, value in source.labels.items()
+        if name != "severity" and LABEL_NAME.fullmatch(name) and _FIXED_VALUE.fullmatch(value)
+    }
 
 
 def build_note(source: SourceRule) -> str:
@@ -50,10 +61,9 @@ def list_metadata_differences(source: SourceRule) -> Iterator[str]:
     severity = source.labels.get("severity", "")
     if severity and severity.lower() != get_severity(source):
         yield f'The severity "{severity:.80}" became {get_severity(source)}.'
-    if labels := sorted(source.labels.keys() - {"severity"}):
-        yield f"Dropped labels: {', '.join(labels):.300}. If they route the alert, choose the rule's channels."
+    if labels := sorted(source.labels.keys() - {"severity", *get_labels(source)}):
+        yield f"Dropped labels: {', '.join(labels):.300}. A label needs a plain name and one line of fixed text."
     for name, value in source.options.items():
-        if name == "for" or re.fullmatch(r"(0[smh]?)?", value) or (name, value.lower()) == ("enabled", "true"):
-            continue
-        effect = " Warren resolves an alert after 1 to 2 minutes of normal values." if name == "keep_firing_for" else ""
-        yield f"Ignored `{name:.80}: {value:.80}`.{effect}"
+        is_default = re.fullmatch(r"(0[smh]?)?", value) or (name, value.lower()) == ("enabled", "true")
+        if name not in {"for", "keep_firing_for"} and not is_default:
+            yield f"Ignored `{name:.80}: {value:.80}`."

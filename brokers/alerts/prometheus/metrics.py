@@ -1,4 +1,4 @@
-"""Maps the metrics of RabbitMQ's Prometheus plugin and of kbudde/rabbitmq_exporter to Warren's."""
+"""Maps the metrics of RabbitMQ's Prometheus plugin, kbudde/rabbitmq_exporter and Telegraf to Warren's."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from brokers.series.metrics import Kind
 
 # Only convertible as `time() - timestamp`.
 HEAD_TIMESTAMP: Final = "head_message_timestamp"
+# A flag that becomes a threshold on `fd_share`.
+FD_ALARM: Final = "fd_alarm"
 PER_NODE: Final = "If Prometheus has this value for each node, note that Warren checks the cluster's total."
 _IN_PARTS: Final = "Warren checks the total. RabbitMQ's plugin splits this metric by node, protocol or channel."
 _PER_QUEUE: Final = (
@@ -62,7 +64,7 @@ METRICS: Final = {
     **_define(
         Kind.QUEUE,
         {
-            "unacked": "queue_messages_unacknowledged",
+            "unacked": "queue_messages_unacknowledged queue_messages_unack",
             "message_bytes": "queue_message_bytes",
             "memory": "queue_memory",
             "stream_lag": "stream_consumer_max_offset_lag",
@@ -111,21 +113,28 @@ METRICS: Final = {
     **_define(
         Kind.NODE,
         {
-            "running": "running",
+            "running": "running node_running",
             "memory_used": "process_resident_memory_bytes node_mem_used",
             "memory_limit": "resident_memory_limit_bytes node_mem_limit",
             "disk_free": "disk_space_available_bytes node_disk_free",
             "disk_limit": "disk_space_available_limit_bytes node_disk_free_limit",
-            "fd_used": "process_open_fds fd_used",
-            "fd_limit": "process_max_fds fd_available fd_total",
-            "processes_used": "erlang_processes_used",
-            "processes_limit": "erlang_processes_limit",
+            "fd_used": "process_open_fds fd_used node_fd_used",
+            "fd_limit": "process_max_fds fd_available fd_total node_fd_total",
+            "processes_used": "erlang_processes_used node_proc_used",
+            "processes_limit": "erlang_processes_limit node_proc_total",
             "memory_alarm": "alarms_memory_used_watermark node_mem_alarm",
             "disk_alarm": "alarms_free_disk_space_watermark node_disk_free_alarm",
+            FD_ALARM: "alarms_file_descriptor_limit",
             "uptime": "erlang_uptime_seconds",
         },
     ),
     "uptime": Metric(Kind.NODE, "uptime", scale=1000),
+    "erlang_vm_dist_node_state": Metric(
+        Kind.NODE,
+        "running",
+        note="Warren doesn't see each link between nodes. It fires for a node that the cluster reports as down.",
+        scale=3,
+    ),
     "connections": Metric(
         Kind.NODE,
         "connections",

@@ -22,6 +22,7 @@ _PLACEHOLDER: Final = re.compile(r"\{\{[^{}]*\}\}|\$\{\w+\}")
 # Replaces a template's placeholder. It is harmless in a matcher that is dropped, such as Bitnami's `service`.
 UNRENDERED: Final = "‹template›"
 UNRENDERED_REASON: Final = f"The rule has a template placeholder. {RENDER_FIRST}"
+SHIFTED_REASON: Final = "Warren supports `offset` only for a backlog's growth, as in `x - x offset 5m`, and not `@`."
 _ARITHMETIC: Final[Mapping[str, Callable[[float, float], float]]] = {
     "+": operator.add,
     "-": operator.sub,
@@ -57,13 +58,13 @@ def parse_expression(text: str) -> ast.Expr:
 
 
 def _check_times(node: ast.Expr) -> None:
-    """Refuse shifted and very long ranges. Reading a time that Python can't represent raises an error too."""
+    """Refuse fixed and very distant times. Reading a time that Python can't represent raises an error too."""
     if isinstance(node, ast.MatrixSelector):
         if node.range.days > 366:
             raise NotConvertibleError("The range is longer than a year.")
         node = node.vector_selector
-    if isinstance(node, ast.VectorSelector) and (node.offset or node.at):
-        raise NotConvertibleError("Warren compares current values, so `offset` and `@` are not supported.")
+    if isinstance(node, ast.VectorSelector) and (node.at or (node.offset and node.offset.days > 366)):
+        raise NotConvertibleError(SHIFTED_REASON)
 
 
 def _normalize_token(match: re.Match[str]) -> str:
@@ -76,6 +77,18 @@ def remove_parentheses(node: ast.Expr) -> ast.Expr:
     while isinstance(node, ast.ParenExpr):
         node = node.expr
     return node
+
+
+def split_comparison(node: ast.Expr, operator: str, value: float) -> ast.Expr | None:
+    """Return `x` if the expression is the filter `x OPERATOR value`."""
+    node = remove_parentheses(node)
+    if not isinstance(node, ast.BinaryExpr) or (node.modifier and node.modifier.return_bool):
+        return None
+    return remove_parentheses(node.lhs) if str(node.op) == operator and evaluate_constant(node.rhs) == value else None
+
+
+def get_called_function(node: ast.Expr) -> str:
+    return node.func.name if isinstance(node, ast.Call) else ""
 
 
 def evaluate_constant(node: ast.Expr) -> float | None:

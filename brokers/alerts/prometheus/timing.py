@@ -1,51 +1,57 @@
-"""Replaces a PromQL time range, which Warren's rules don't have, with the closest `for` duration."""
+"""Converts a PromQL range, `for` and `keep_firing_for` to a rule's window and durations."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.alerts.prometheus.conditions import NEARLY_ZERO, Threshold
+from brokers.alerts.document import LONGEST_WINDOW_MS
+from brokers.alerts.prometheus.conditions import Threshold
 from brokers.alerts.prometheus.promql import NotConvertibleError
-from brokers.alerts.prometheus.series import RATE_FUNCTIONS
+from brokers.metrics.registry import NOW_SPAN_S
 from brokers.units.durations import format_rule_duration
 
-_RATE_WINDOW_S: Final = 10
-_RATE_NOTE: Final = f"Warren's rate covers about {_RATE_WINDOW_S} seconds"
+_AVERAGES: Final = {"rate", "increase", "avg_over_time", "deriv"}
+# Warren's current rate already covers this time.
+_SHORTEST_WINDOW_S: Final = 10
 
 
-def replace_range(threshold: Threshold, for_s: float) -> tuple[Threshold, float, str]:
-    """Return the threshold, the `for` duration, and how the timing differs. Raises NotConvertibleError."""
-    function, window_s = threshold.series.function, threshold.series.window_s
-    window = format_rule_duration(round(window_s * 1000))
-    needs_all = function == ("min_over_time" if threshold.is_above else "max_over_time")
-    needs_any = function == ("max_over_time" if threshold.is_above else "min_over_time")
-    needs_any |= function == "delta" and threshold.is_above and threshold.level == 0
-    if function in {"rate", "increase"} and threshold.series.measure.endswith("_rate"):
-        # Prometheus extrapolates, so one event is an increase of slightly more than 1.
-        events = round(threshold.level * window_s, 6)
-        needs_any = threshold.is_above and 0 <= events <= 1
-        needs_all = not threshold.is_above and (0 < events <= 1 or threshold.level == NEARLY_ZERO)
-        if needs_any or needs_all:
-            threshold = replace(threshold, level=0.0 if needs_any else NEARLY_ZERO, was_inclusive=False)
-        elif 0 < threshold.level < 1 / _RATE_WINDOW_S:
-            raise NotConvertibleError(f"{_RATE_NOTE}, so it can't distinguish {events:g} events in {window} from one.")
-    if needs_all:
-        return threshold, for_s + window_s, f"The condition must hold throughout {window}, which was added to `for`."
-    if needs_any and for_s <= window_s:
-        note = f"One occurrence keeps the original true for {window}. Warren fires at once and resolves a minute later."
-        return threshold, 0, note
-    if needs_any:
-        note = f"One occurrence every {window} fires the original, but not this rule. Remove `for` to catch every one."
-        return threshold, for_s, note
-    return threshold, for_s, _describe_lost_range(function, window)
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """A rule's `for`, `resolve_after` and `window`. `note` says how its timing differs from the original."""
+
+    for_s: float
+    resolve_after_s: float
+    window_s: float = 0
+    note: str = ""
 
 
-def _describe_lost_range(function: str, window: str) -> str:
-    if function in RATE_FUNCTIONS:
-        return f"{_RATE_NOTE}, not {window}, so a short burst or pause can start or reset the alert."
-    if function in {"deriv", "delta"}:
-        return "" if window == "1m" else f"Warren's growth covers the last minute, not {window}."
-    if function == "predict_linear":
-        return "" if window == "1h" else f"Warren's forecast uses the last hour, not {window}."
-    return f"Warren checks the current value, not {function}() over {window}." if function else ""
+def apply_range(threshold: Threshold, timing: Timing) -> Timing:
+    """Return the timing that has the effect of the expression's range. Raises NotConvertibleError."""
+    function, range_s = threshold.series.function, threshold.series.window_s
+    length = format_rule_duration(round(range_s * 1000))
+    if function in _AVERAGES:
+        if range_s * 1000 > LONGEST_WINDOW_MS:
+            raise NotConvertibleError(f"Warren averages over at most 1 day, not {length}.")
+        if function != "deriv":
+            return replace(timing, window_s=range_s if range_s >= _SHORTEST_WINDOW_S else 0)
+        if range_s <= NOW_SPAN_S:
+            return replace(timing, note="" if range_s == NOW_SPAN_S else f"Warren's growth covers 1m, not {length}.")
+        return replace(timing, window_s=range_s, note="Warren smooths growth, so it can react up to a minute later.")
+    if function == ("min_over_time" if threshold.is_above else "max_over_time"):
+        # Every sample in the range must cross the threshold.
+        return replace(timing, for_s=timing.for_s + range_s)
+    if function in {"min_over_time", "max_over_time"}:
+        return _apply_any_sample(timing, range_s, length)
+    if function == "predict_linear" and length != "1h":
+        return replace(timing, note=f"Warren's forecast uses the last hour, not {length}.")
+    return timing
+
+
+def _apply_any_sample(timing: Timing, range_s: float, length: str) -> Timing:
+    """One sample that crosses the threshold keeps the original true for the whole range."""
+    timing = replace(timing, resolve_after_s=timing.resolve_after_s + range_s)
+    if timing.for_s > range_s:
+        return replace(timing, note=f"One spike every {length} fires the original. In Warren, the condition must last.")
+    note = "One spike fires the original after `for`. Warren fires at once." if timing.for_s else ""
+    return replace(timing, for_s=0, note=note)

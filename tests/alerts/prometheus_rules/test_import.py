@@ -69,6 +69,34 @@ def test_importing_again_keeps_warrens_settings(rules):
     assert Rule.objects.values_list("above", "clear", "notify", "enabled").get() == (50, None, ["on-call"], False)
 
 
+def test_importing_again_updates_the_rules_of_release_1_1(rules):
+    text = """
+- {alert: Deep, expr: 'rabbitmq_queue_messages{queue=~"a|b|c"} > 5'}
+- {alert: Total, expr: 'sum(rabbitmq_queue_messages) > 5'}
+- {alert: Total, expr: 'sum(rabbitmq_queue_messages{queue!="a"}) > 9', labels: {severity: critical}}
+"""
+    Channel.objects.create(name="on-call", kind="webhook", changed_ms=0)
+    imported = {"measure": "total", "above": 1, "note": "Imported from Prometheus.", "notify": ["on-call"]}
+    for name, fields in {
+        "Deep (a)": {"object": "a"},
+        "Deep (b)": {"object": "b"},
+        "Deep (other-broker, c)": {"object": "c", "broker": "other-broker"},
+        "Total": {"kind": "broker"},
+    }.items():
+        make_rule(name, **imported, **fields)
+    assert rules("apply", "--yes", text=text)[0] == 0
+    assert {name: rest for name, *rest in Rule.objects.values_list("name", "above", "notify")} == {
+        "Deep (a)": [5, ["on-call"]],
+        "Deep (b)": [5, ["on-call"]],
+        "Deep": [5, []],
+        "Deep (other-broker, c)": [1, ["on-call"]],
+        "Total": [5, ["on-call"]],
+        "Total (critical)": [9, []],
+    }
+    assert [Rule.objects.get(name=name).object for name in ("Deep (a)", "Deep (b)", "Deep")] == ["a", "b", "c"]
+    assert "No changes." in rules("apply", "--yes", text=text)[1]
+
+
 def test_other_rules_are_never_overwritten_or_pruned(rules):
     make_rule("InvoiceBacklog")
     before = Rule.objects.values().get()
