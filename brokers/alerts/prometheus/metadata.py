@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document import LABEL_NAME
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
@@ -63,6 +64,8 @@ def list_metadata_differences(source: SourceRule) -> Iterator[str]:
         yield f'The severity "{severity:.80}" became {get_severity(source)}.'
     if labels := sorted(source.labels.keys() - {"severity", *get_labels(source)}):
         yield f"Dropped labels: {', '.join(labels):.300}. A label needs a plain name and one line of fixed text."
+    if reserved := sorted(RESERVED_LABELS.intersection(get_labels(source))):
+        yield f"Alertmanager gets Warren's own value for these labels: {', '.join(reserved)}."
     for name, value in source.options.items():
         is_default = re.fullmatch(r"(0[smh]?)?", value) or (name, value.lower()) == ("enabled", "true")
         if name not in {"for", "keep_firing_for"} and not is_default:

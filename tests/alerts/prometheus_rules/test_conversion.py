@@ -211,7 +211,7 @@ def test_annotations_become_the_note_and_dropped_fields_are_listed():
         "alert": "A",
         "expr": "rabbitmq_running == 0",
         "keep_firing_for": "9m",
-        "labels": {"severity": "page", "team": "shop", "owner": "{{ $labels.owner }}", "a-b": "c"},
+        "labels": {"severity": "page", "team": "shop", "owner": "{{ $labels.owner }}", "a-b": "c", "kind": "x"},
         "limit": 5,
         "annotations": {"runbook_url": "https://wiki.example.org/a", "summary": "🔥 {{ $labels.node }} is down"},
     }
@@ -220,9 +220,10 @@ def test_annotations_become_the_note_and_dropped_fields_are_listed():
     assert [text.split(".")[0] for text in result.differences] == [
         'The severity "page" became critical',
         "Dropped labels: a-b, owner",
+        "Alertmanager gets Warren's own value for these labels: kind",
         "Ignored `limit: 5`",
     ]
-    assert (result.rules[0].labels, result.rules[0].resolve_after) == ({"team": "shop"}, 540_000)
+    assert (result.rules[0].labels, result.rules[0].resolve_after) == ({"kind": "x", "team": "shop"}, 540_000)
 
 
 def test_same_named_rules_get_distinct_names():

@@ -1,20 +1,15 @@
 """Prometheus and Warren monitor the same broker. Original and converted rules must fire for the same objects."""
 
-import json
-
 import pika
 import pytest
 import requests
 
-from benchmarks.prometheus import Prometheus
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.import_file import prepare_import
 from brokers.alerts.models import Alert
 from brokers.alerts.rule_import import import_rules
 from tests.alerts.prometheus_rules.test_conversion import expand
 from tests.brokers.collect.conftest import read, register, tick
-from tests.support import debian
-from tests.support.downloads import UnavailableError, install_once, skip_unavailable
 from tests.support.own_broker import run_own_broker
 from tests.support.rabbitmq_versions import VERSIONS, list_selected_versions
 from tests.support.waiting import wait_until
@@ -39,6 +34,9 @@ FIRING = [
     "sum by (vhost) (R_queue_messages_unacked) >= 1",
     "sum(R_queue_consumers) > 0",
     "count(R_build_info{job='objects'}) < 2",
+    'READY{queue=~"orders|a.*", queue!="ab"} > 0',
+    'sum(READY{queue!~".*dlq"}) > 40',
+    "sum(READY) > 60",
     "R_queues >= 8",
     'R_queue_consumer_utilisation{queue=~"orders|empty"} < 0.4',
     'READY{queue="stream"} >= 30',
@@ -51,6 +49,8 @@ FIRING = [
 ]
 QUIET = [
     "R_queues > 8",
+    'sum(READY{queue!~".*dlq"}) > 50',
+    'absent(READY{queue="empty"})',
     "sum(R_queue_messages_unacked) > 1",
     "R_alarms_free_disk_space_watermark == 1",
     "R_erlang_processes_used / R_erlang_processes_limit * 100 > 90",
@@ -80,13 +80,8 @@ def channel(node):
 
 
 @pytest.fixture
-def prometheus(node, tmp_path):
-    try:
-        programs = install_once("prometheus", lambda folder: debian.unpack("bookworm", "prometheus", folder))
-    except UnavailableError as error:
-        skip_unavailable(str(error))
+def prometheus(node, start_prometheus):
     rules = [{"alert": f"A{number}", "expr": expand(text)} for number, text in enumerate(FIRING + QUIET)]
-    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "all", "interval": "2s", "rules": rules}]}))
     target = {"static_configs": [{"targets": [node.prometheus.split("/")[2]]}]}
     # In RabbitMQ 3.10, only the aggregated metrics include the alarms.
     alarms = {"source_labels": ["__name__"], "regex": "rabbitmq_alarms_.*", "action": "keep"}
@@ -100,11 +95,7 @@ def prometheus(node, tmp_path):
             **target,
         },
     ]
-    server = Prometheus(programs / "usr/bin", tmp_path, f"rule_files: [rules.yml]\nscrape_configs: {json.dumps(jobs)}")
-    try:
-        yield server.start()
-    finally:
-        server.stop()
+    return start_prometheus({"interval": "2s", "rules": rules}, jobs)
 
 
 def test_converted_rules_fire_for_the_same_objects(node, channel, prometheus, tick, read):

@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 REPEAT_MS = 60_000
 HOLDS_MS = 5 * REPEAT_MS
 # A rule can't set these, even on an alert that lacks them, because routes rely on what they mean.
-_RESERVED_LABELS = frozenset({"alertname", "severity", "broker", "kind", "vhost", "object", "failure_group"})
+RESERVED_LABELS = frozenset({"alertname", "severity", "broker", "kind", "vhost", "object", "failure_group"})
 
 
 def send_to_alertmanager(settings: Alertmanager, message: Message, key: str) -> str:
@@ -94,7 +94,7 @@ def _build_alert(
     message: Message, labels: dict[str, str], summary: str, ends_ms: int, subject: AlertedObject | None
 ) -> dict[str, object]:
     owned, fired_ms = subject or message, subject.fired_ms if subject else None
-    labels = {name: text for name, text in owned.labels.items() if name not in _RESERVED_LABELS} | labels
+    labels = {name: text for name, text in owned.labels.items() if name not in RESERVED_LABELS} | labels
     # Unlike the label, the annotation follows a change of owner.
     annotations = {"summary": summary, "note": message.note, "team": owned.team, "runbook_url": owned.runbook}
     annotations |= {"advice": message.advice, "description": message.text if message.count == 1 else ""}
