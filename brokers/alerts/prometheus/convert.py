@@ -9,6 +9,7 @@ from typing import Any, Final
 from pydantic import ValidationError
 
 from brokers import clock
+from brokers.alerts.broker_outages import STEP_MS
 from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.document import STATE_MEASURE, RuleDocument
 from brokers.alerts.models import OnMissing
@@ -96,7 +97,10 @@ def _convert_condition(threshold: Threshold, timing: Timing) -> tuple[dict[str, 
     if series.measure == STALENESS:
         if threshold.is_above:
             raise NotConvertibleError("Warren can alert when a broker is down, but not when it is up.")
-        return fields | {"above": timing.for_s}, [_OUTAGE_NOTE, *notes]
+        # Downtime counts from the second failed poll and in steps, so one step less fires after an outage of `for`.
+        level = timing.for_s - STEP_MS / 1000
+        delay = "Warren needs about 30 seconds to confirm an outage." if level < 0 else ""
+        return fields | {"above": max(level, 0.0)}, [_OUTAGE_NOTE, delay, *notes]
     # Prometheus resolves an alert whose series has no value.
     fields |= {"for": timing.for_s, "on_missing": OnMissing.FIRE if threshold.fires_if_missing else OnMissing.RESOLVE}
     if series.measure == STATE_MEASURE:
