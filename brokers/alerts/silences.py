@@ -12,8 +12,9 @@ from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.clock import DAY_MS
 from brokers.problems.faults import ProblemIdentity
+from brokers.registry.selection import EVERYTHING, NameSelection
+from brokers.series.work_queues import WorkQueueLookup
 from brokers.severity import RANKS
-from brokers.units.patterns import unescape_glob
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS
@@ -36,7 +37,7 @@ def create_silence(
     rule: Rule | None = None,
     broker: str = "",
     vhost: str = "",
-    object_: str = "",
+    selection: NameSelection = EVERYTHING,
     fault: str = "",
     title: str = "",
     severity: str = "",
@@ -45,10 +46,12 @@ def create_silence(
 ) -> Silence:
     """Create a silence. Raises SilenceError if it is invalid.
 
-    `broker`, `vhost` and `object_` are glob patterns, and an empty pattern matches everything. Without `starts_ms`, the
-    silence starts now.
+    `broker` and `vhost` are glob patterns, and an empty pattern matches everything. Without `starts_ms`, the silence
+    starts now.
     """
-    validate_silence(reason=reason, ends_ms=ends_ms, starts_ms=starts_ms, broker=broker, vhost=vhost, object_=object_)
+    validate_silence(
+        reason=reason, ends_ms=ends_ms, starts_ms=starts_ms, broker=broker, vhost=vhost, selection=selection
+    )
     now = clock.now_ms()
     return Silence.objects.create(
         reason=reason.strip(),
@@ -59,17 +62,23 @@ def create_silence(
         rule=rule,
         broker=broker,
         vhost=vhost,
-        object=object_,
+        selection=selection,
         fault=fault,
         title=title,
         severity=severity,
-        kind=kind,
+        kind="queue" if selection.is_queues_only else kind,
         names=None if names is None else list(names),
     )
 
 
 def validate_silence(
-    *, reason: str, ends_ms: int, starts_ms: int | None = None, broker: str = "", vhost: str = "", object_: str = ""
+    *,
+    reason: str,
+    ends_ms: int,
+    starts_ms: int | None = None,
+    broker: str = "",
+    vhost: str = "",
+    selection: NameSelection = EVERYTHING,
 ) -> None:
     """Raise SilenceError if a silence with these values would be invalid."""
     now = clock.now_ms()
@@ -80,7 +89,7 @@ def validate_silence(
     }
     if not problems["ends"] and ends_ms - max(now, starts_ms) > LONGEST_MS:
         problems["ends"] = "A silence can last up to a year. To mute a rule permanently, disable it."
-    for name, pattern in (("broker", broker), ("vhost", vhost), ("object", object_)):
+    for name, pattern in (("broker", broker), ("vhost", vhost), *(("object", one) for one in selection.include)):
         if len(pattern) > (200 if name == "broker" else NAME_LENGTH):
             problems[name] = "This pattern is too long."
     if any(problems.values()):
@@ -97,19 +106,19 @@ def get_active_silences(now: int | None = None) -> QuerySet[Silence]:
     return Silence.objects.filter(starts_ms__lte=now, ends_ms__gt=now)
 
 
-def find_silence_for_alert(alert: Alert, silences: Iterable[Silence]) -> Silence | None:
+def find_silence_for_alert(alert: Alert, silences: Iterable[Silence], work_queues: WorkQueueLookup) -> Silence | None:
     """Return the first silence that matches an alert. The alert's broker must already be loaded."""
-    return next((silence for silence in silences if is_alert_matched_by_silence(silence, alert)), None)
+    return next((silence for silence in silences if is_alert_matched_by_silence(silence, alert, work_queues)), None)
 
 
-def is_alert_matched_by_silence(silence: Silence, alert: Alert) -> bool:
+def is_alert_matched_by_silence(silence: Silence, alert: Alert, work_queues: WorkQueueLookup | None = None) -> bool:
     """Return whether a silence matches an alert, regardless of the time."""
     if silence.rule_id not in {None, alert.rule_id} or not is_severity_covered_by_silence(silence, alert.severity):
         return False
     fault = get_problem_identity_for_alert(alert)
     return (
         _matches_pattern(silence.broker, alert.broker.name)
-        and _is_problem_matched_by_silence(silence, fault, alert.object)
+        and _is_problem_matched_by_silence(silence, fault, alert.object, work_queues or WorkQueueLookup())
         and (silence.names is None or fault.name in silence.name_set)
     )
 
@@ -128,12 +137,13 @@ class BrokerSilences:
 
     def __init__(self, silences: Iterable[Silence], broker_name: str) -> None:
         self._broker_name = broker_name
+        self._work_queues = WorkQueueLookup()
         self._by_name: dict[str, list[Silence]] = {}
         self._by_pattern: list[Silence] = []
         for silence in silences:
             if not _matches_pattern(silence.broker, broker_name):
                 continue
-            names = silence.names or ([name] if (name := unescape_glob(silence.object)) else [])
+            names = silence.names or ([name] if (name := silence.selection.only_name) else [])
             for name in names:
                 self._by_name.setdefault(name, []).append(silence)
             if not names:
@@ -144,18 +154,25 @@ class BrokerSilences:
         name = self._broker_name if fault.kind == "broker" else fault.name
         candidates = self._by_name.get(name, []) + self._by_pattern
         return (
-            [silence for silence in candidates if _is_problem_matched_by_silence(silence, fault, name)]
+            [
+                silence
+                for silence in candidates
+                if _is_problem_matched_by_silence(silence, fault, name, self._work_queues)
+            ]
             if candidates
             else candidates
         )
 
 
-def _is_problem_matched_by_silence(silence: Silence, fault: ProblemIdentity, name: str) -> bool:
+def _is_problem_matched_by_silence(
+    silence: Silence, fault: ProblemIdentity, name: str, work_queues: WorkQueueLookup
+) -> bool:
     return (
         silence.fault in {"", fault.code}
         and silence.kind in {"", fault.kind}
         and _matches_pattern(silence.vhost, fault.vhost)
-        and _matches_pattern(silence.object, name)
+        and (selection := silence.selection).matches_name(name)
+        and (not selection.work_queues_only or work_queues.is_work_queue(fault.broker_id, fault.vhost, name))
     )
 
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 
 from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.selection import NameSelection, is_work_queue
+from brokers.registry.selection import NameSelection, is_dead_letter_detail, is_work_queue
 from brokers.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
 
+# In place of a kind: queues, exchanges and nodes.
+ANY_KIND = "object"
 _MAX_WARNINGS = 3
 # The stored details of one vhost's objects, by name.
 _Details = dict[str, bytes]
@@ -28,7 +30,9 @@ class PatternCheck:
         self._can_see_vhost = can_see_vhost or (lambda _broker_id, _vhost: True)
         self._objects: dict[tuple[int, str], dict[str, _Details]] = {}
 
-    def list_matches(self, kind: str, broker: str, vhost: str, selection: NameSelection) -> list[str]:
+    def list_matches(
+        self, kind: str, broker: str, vhost: str, selection: NameSelection, *, dead_letters: bool = False
+    ) -> list[str]:
         """Return the sorted names of the selected objects. A name is listed once for each vhost that has it."""
         matches_name = selection.build_name_matcher()
         skips_others = selection.work_queues_only and kind == "queue"
@@ -37,6 +41,7 @@ class PatternCheck:
             for details in self._list_vhosts(kind, broker, vhost)
             for name in filter(matches_name, details)
             if not skips_others or is_work_queue(name, details[name])
+            if not dead_letters or is_dead_letter_detail(details[name])
         )
 
     def find_warning(self, kind: str, broker: str, vhost: str, selection: NameSelection, entry: str = "pattern") -> str:
@@ -58,6 +63,8 @@ class PatternCheck:
         return ""
 
     def _list_vhosts(self, kind: str, broker: str, vhost: str) -> list[_Details]:
+        if kind == ANY_KIND:
+            return [one for each in ("queue", "exchange", "node") for one in self._list_vhosts(each, broker, vhost)]
         brokers = (self._load_objects(self._brokers[name], kind) for name in filter_names(broker, self._brokers))
         return [by_vhost[name] for by_vhost in brokers for name in filter_names(vhost, by_vhost)]
 

@@ -82,6 +82,11 @@ class NameSelection:
         return not (self.include or self.exclude or self.work_queues_only)
 
     @property
+    def is_queues_only(self) -> bool:
+        """Whether a feature that covers any kind of object, such as a silence, must apply this only to queues."""
+        return self.work_queues_only or (bool(self.exclude) and not self.include)
+
+    @property
     def only_name(self) -> str:
         """The one name that is selected, or "" if there can be others."""
         name = unescape_glob(self.include[0]) if len(self.include) == 1 else ""
@@ -105,11 +110,18 @@ class NameSelection:
         return f"{selected} except {_list_patterns(self.exclude)}" if self.exclude else selected
 
 
+EVERYTHING: Final = NameSelection()
+
+
 def is_work_queue(name: str, detail: bytes) -> bool:
     """Return False for a dead-letter, retry or temporary queue. `detail` is the queue's stored `QueueDetail`."""
     queue = _decode_detail(detail)
     is_retry = queue.waits or queue.delays_in_worker or is_delay_queue(name)
     return not (queue.is_dead_letter_queue or is_retry or is_temporary_queue(name, queue))
+
+
+def is_dead_letter_detail(detail: bytes) -> bool:
+    return _decode_detail(detail).is_dead_letter_queue
 
 
 @lru_cache(maxsize=50_000)

@@ -22,6 +22,7 @@ from brokers.notifications.compose import create_due_notifications
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.text import formats
 from brokers.units.patterns import escape_glob
@@ -187,10 +188,18 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
     shop = make_broker("shop")
     make_alerts(make_rule(), shop, "orders.paid", "orders[1]", "mails", vhost="shop")
     silences.create_silence(
-        reason="New release", ends_ms=NOW + 10 * MINUTE, by_whom="ann", broker="shop", vhost="sh*", object_="orders.*"
+        reason="New release",
+        ends_ms=NOW + 10 * MINUTE,
+        by_whom="ann",
+        broker="shop",
+        vhost="sh*",
+        selection=NameSelection.from_fields("orders.*"),
     )
     one = silences.create_silence(
-        reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_=escape_glob("orders[1]")
+        reason="Known",
+        ends_ms=NOW + 20 * MINUTE,
+        by_whom="ann",
+        selection=NameSelection.from_fields(escape_glob("orders[1]")),
     )
     create_due_notifications(NOW + MINUTE)
     assert Notification.objects.get().message["lines"][0].startswith("mails in shop on shop: consumer lag")
@@ -244,7 +253,9 @@ def test_firing_alert_is_resent_when_its_silence_expires(clock) -> None:
     orders, mails = make_alerts(make_rule(), shop, "orders", "mails")
     create_due_notifications(NOW + MINUTE)
     clock.freeze(NOW + 2 * MINUTE)
-    silences.create_silence(reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_="orders")
+    silences.create_silence(
+        reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", selection=NameSelection.from_fields("orders")
+    )
     assert not has_pending_notifications(NOW + 19 * MINUTE)
     assert has_pending_notifications(NOW + 20 * MINUTE)
     assert [create_due_notifications(NOW + minute * MINUTE) for minute in (20, 21)] == [1, 0]

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
 from brokers.by_broker import clear_broker_caches
+from brokers.registry.selection import NameSelection
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import QUEUES, Cluster, create_teams
 from tests.support.examples import scale_examples
@@ -94,7 +95,12 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                 name, notify=notify, notify_owners=not notify, severity=severity, changed_ms=clock.now_ms, **RULES[name]
             )
         for name in silenced:
-            create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_=name)
+            create_silence(
+                reason="Known",
+                ends_ms=clock.now_ms + 3_600_000,
+                by_whom="ada",
+                selection=NameSelection.from_fields(name),
+            )
         # The last faults outlast every delay: recovery, a cause that has just ended, and batching.
         for faults, seconds in [*phases, (phases[-1][0], 600)]:
             cluster.faults, cluster.failing_channel = faults, failing if seconds < 600 else ""

@@ -16,6 +16,7 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.problems.finding import Finding
 from brokers.problems.models import DetectorRecord, Occurrence, Source
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.severity import Severity
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
@@ -70,7 +71,12 @@ def shop() -> Shop:
     for vhost in ("mine", "hidden-vhost"):
         Annotation.objects.create(at_ms=now - 90_000, text=f"v2 of {vhost}", kind="deploy", broker=broker, vhost=vhost)
     create_silence(
-        reason="hidden", ends_ms=now + 60_000, by_whom="x", broker="shop", vhost="hidden-vhost", object_="zzz"
+        reason="hidden",
+        ends_ms=now + 60_000,
+        by_whom="x",
+        broker="shop",
+        vhost="hidden-vhost",
+        selection=NameSelection.from_fields("zzz"),
     )
     record_new_and_resolved_problems(now)
     user = make_user("limited", (Role.OPERATOR, broker, "mine"))

@@ -15,6 +15,7 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.registry.selection import EVERYTHING, NameSelection
 from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts import members
 from dashboard.accounts.audit import Actor, act
@@ -56,8 +57,7 @@ class SilenceDocument:
 
     - If `starts_ms` is None, the silence starts immediately.
     - If `rule_id` or `broker_id` is None, the silence applies to all rules or all brokers.
-    - `object` is a glob pattern for the name of the queue or other object that an alert is about. If it is empty, all
-      names match.
+    - `selection` is matched against the name of the queue or other object that an alert is about.
     """
 
     reason: str
@@ -66,7 +66,7 @@ class SilenceDocument:
     rule_id: int | None = None
     broker_id: int | None = None
     vhost: str = ""
-    object: str = ""
+    selection: NameSelection = EVERYTHING
 
 
 def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
@@ -94,9 +94,9 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
         "reason": document.reason,
         "ends_ms": document.ends_ms,
         "rule": rule.name if rule else "",
-        "object": document.object,
+        **{name: value for name, value in document.selection.to_fields("object").items() if value or name == "object"},
     }
-    subject = document.object or document.vhost
+    subject = _name_objects(document.selection) or document.vhost
     with act(
         actor, "alert.silence", needs=Role.OPERATOR, broker=broker, vhost=document.vhost, subject=subject, intent=intent
     ):
@@ -108,8 +108,16 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
             rule=rule,
             broker=escape_glob(broker.name) if broker else "",
             vhost=escape_glob(document.vhost),
-            object_=document.object,
+            selection=document.selection,
         )
+
+
+def _name_objects(selection: NameSelection) -> str:
+    return (
+        "".join(selection.include)
+        if selection.is_one_pattern
+        else selection.describe("queues" if selection.is_queues_only else "objects")
+    )
 
 
 def _can_select_rule_for_silence(rights: Rights, rule: Rule, broker: Broker | None, vhost: str) -> bool:
@@ -155,7 +163,7 @@ def end_silence(actor: Actor, silence: Silence) -> None:
     name = unescape_glob(silence.broker)
     broker = Broker.objects.filter(name=name).first() if name else None
     vhost = unescape_glob(silence.vhost) if broker else ""
-    subject = silence.object or silence.reason
+    subject = _name_objects(silence.selection) or silence.reason
     intent = {"reason": silence.reason, "rule": silence.rule.name if silence.rule else ""}
     with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent):
         silences.end_silence(silence)

@@ -13,6 +13,7 @@ from brokers.alerts.current_values import refresh_alert_values
 from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.alerts.silences import SilenceError
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.alerts.actions import alerts as acting
 from dashboard.alerts.api.schemas import (
@@ -99,7 +100,7 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
         rule_id=body.rule_id,
         broker_id=body.broker_id,
         vhost=body.vhost,
-        object=body.object,
+        selection=NameSelection.from_fields(body.object, body.include, body.exclude, body.work_queues_only),
     )
     try:
         silence = acting.create_silence(get_api_actor(request), document)

@@ -8,7 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
+from brokers.alerts.document import Exclude, Include, RuleDocument, RuleSeverity, WorkQueuesOnly, rule_to_document
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
 from brokers.alerts.text import words
 from brokers.series.metrics import Kind
@@ -109,14 +109,17 @@ class SilenceItem(Schema):
     rule_id: int | None
     broker_id: int | None
     vhost: str | None
-    object: str = Field(description="A name pattern, as in grants. Empty matches all objects.")
+    object: str = Field(description="A name pattern. If it and `include` are empty, all names match.")
+    include: Include
+    exclude: Exclude
+    work_queues_only: WorkQueuesOnly
     problem: str = Field(description="The title of the only problem that is silenced. Empty for all problems.")
     severity: str | None = Field(description="If set, more severe problems and alerts don't match.")
     names: list[str] | None = Field(description="If set, only objects with these exact names match.")
 
 
 class NewSilence(StrictSchema):
-    """A silence to create."""
+    """A silence to create. With `work_queues_only`, or with `exclude` but no names, it covers only queues."""
 
     reason: Text = Field(min_length=1, max_length=2000)
     ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
@@ -124,7 +127,12 @@ class NewSilence(StrictSchema):
     rule_id: Id | None = None
     broker_id: BrokerId | None = Field(None, description="Null for all brokers.")
     vhost: Text = Field("", max_length=1020, description="A vhost on the broker. Empty for all vhosts.")
-    object: Text = Field("", max_length=1020, description="A name pattern, as in grants. Empty matches all objects.")
+    object: Text = Field(
+        "", max_length=1020, description="A name pattern. If it and `include` are empty, all names match."
+    )
+    include: Include = []
+    exclude: Exclude = []
+    work_queues_only: WorkQueuesOnly = False
 
 
 class ChannelItem(Schema):
@@ -260,7 +268,7 @@ def serialize_silence(silence: Silence, broker_ids: dict[str, int]) -> SilenceIt
         rule_id=silence.rule_id,
         broker_id=broker_ids.get(unescape_glob(silence.broker)),
         vhost=unescape_glob(silence.vhost) or None,
-        object=silence.object,
+        **silence.selection.to_fields("object"),
         problem=silence.title,
         severity=silence.severity or None,
         names=silence.names,

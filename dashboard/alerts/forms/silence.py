@@ -11,24 +11,18 @@ from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.actions import alerts as acting
 from dashboard.alerts.queries.visible_alerts import can_view_all_rules
+from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
-from dashboard.core.forms.base import Form
 from dashboard.core.ids import parse_id
 
 
-class SilenceForm(Form):
+class SilenceForm(SelectionForm):
     """The form for silencing alerts by vhost and object name. If either is blank, it matches everything."""
 
     document: acting.SilenceDocument
+    pattern_param = "object"
 
     vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
-    object = fields.Text(
-        "Queue, exchange or node",
-        "Use * as a wildcard. Leave blank for all objects.",
-        example="payments.*",
-        mono=True,
-        attrs={"maxlength": 255},
-    )
     starts = fields.DateTime("Start", "Leave blank to start now.")
     ends = fields.DateTime("End", latest=True, attrs={"required": True})
     reason = fields.Text("Reason", attrs={"maxlength": 2000})
@@ -36,6 +30,9 @@ class SilenceForm(Form):
     def __init__(self, rights: Rights, data: QueryDict | None = None) -> None:
         super().__init__(data)
         self.rights = rights
+        self.fields["include"].label = "Queues, exchanges or nodes"
+        self.fields["exclude"].help_text = "Without names above, the silence then covers only queues."
+        self.fields["work_queues_only"].help_text = "The silence then covers only queues, not nodes or brokers."
         operated = {scope.broker_id for scope in rights.scopes if scope.role >= Role.OPERATOR}
         self.brokers = [("", "All brokers")] if rights.has_role(Role.OPERATOR) else []
         self.brokers += [
@@ -62,7 +59,7 @@ class SilenceForm(Form):
                 rule_id=parse_id(data["rule"]) if data["rule"] else None,
                 broker_id=broker_id,
                 vhost=data["vhost"],
-                object=data["object"],
+                selection=self.selection,
             )
 
     def save(self, actor: Actor) -> bool:

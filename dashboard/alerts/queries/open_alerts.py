@@ -14,6 +14,7 @@ from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import Alert, Rule, Silence
 from brokers.large_tables import Unindexed
 from brokers.registry.models import Broker
+from brokers.series.work_queues import WorkQueueLookup
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.visible_alerts import FIRING, can_view_alert
 
@@ -50,7 +51,8 @@ def list_firing_alerts(rights: Rights, brokers: Mapping[int, Broker], now_ms: in
     quiet = list(silences.get_active_silences(now_ms))
     # A root cause that the user can't see doesn't suppress alerts for that user.
     causes = find_suppressed_alerts(pk for pk in brokers if rights.can_see_whole_broker(pk))
-    return [_classify_alert(alert, quiet, causes) for alert in visible]
+    work_queues = WorkQueueLookup()
+    return [_classify_alert(alert, quiet, causes, work_queues) for alert in visible]
 
 
 def attach_rules_and_brokers(rows: Iterable[Alert], brokers: Mapping[int, Broker]) -> list[Alert]:
@@ -68,10 +70,12 @@ def attach_rules_and_brokers(rows: Iterable[Alert], brokers: Mapping[int, Broker
     return linked
 
 
-def _classify_alert(alert: Alert, quiet: Sequence[Silence], causes: Mapping[int, str]) -> OpenAlert:
+def _classify_alert(
+    alert: Alert, quiet: Sequence[Silence], causes: Mapping[int, str], work_queues: WorkQueueLookup
+) -> OpenAlert:
     if alert.acknowledged_ms is not None:
         return OpenAlert(alert, OpenAlertStatus.ACKNOWLEDGED)
-    silence = silences.find_silence_for_alert(alert, quiet) if quiet else None
+    silence = silences.find_silence_for_alert(alert, quiet, work_queues) if quiet else None
     if silence is not None:
         return OpenAlert(alert, OpenAlertStatus.SILENCED, silence=silence)
     return OpenAlert(alert, OpenAlertStatus.HELD_BACK if alert.pk in causes else OpenAlertStatus.LOUD)

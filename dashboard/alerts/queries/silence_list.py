@@ -93,10 +93,13 @@ def describe_silence(silence: Silence) -> str:
 
     For example, `All problems on payments.capture in payments on shop-prod` names a queue, its vhost and its broker.
     """
+    selection = silence.selection
     broker, vhost, name = (
         format_display_name(unescape_glob(pattern) or pattern) if pattern else ""
-        for pattern in (silence.broker, silence.vhost, silence.object)
+        for pattern in (silence.broker, silence.vhost, "".join(selection.include))
     )
+    if not selection.is_one_pattern:
+        name = selection.describe("queues" if selection.is_queues_only else "objects")
     if silence.names:
         name = format_truncated_list([format_display_name(one) for one in silence.names[:3]], len(silence.names))
     what = silence.title or (silence.rule.name if silence.rule else "All problems")

@@ -16,16 +16,20 @@ A form's field names are also those of `NameSelection`, so a document's errors a
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from django import forms
+from django.http import QueryDict
 
 from brokers.registry.selection import NameSelection
 from brokers.units.patterns import MAX_PATTERN_LENGTH, MAX_PATTERNS, format_pattern_list, parse_pattern_list
+from brokers.units.plurals import format_count_with_noun
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 
 _MAX_TEXT_LENGTH = 100_000
+_SHOWN_NAMES = 5
 
 
 def parse_selection_text(text: str) -> list[str]:
@@ -54,6 +58,16 @@ class SelectionForm(Form):
     exclude = PatternList("Except", example="None, or *.test", mono=True)
     work_queues_only = fields.Checkbox("Skip dead-letter, retry and temporary queues")
 
+    # The parameter in which links and earlier releases pass a single pattern.
+    pattern_param = ""
+
+    def __init__(self, data: Mapping[str, Any] | None = None, *args: Any, **kwargs: Any) -> None:
+        if data and data.get(self.pattern_param) and not data.get("include"):
+            copied = data.copy() if isinstance(data, QueryDict) else dict(data)
+            copied["include"] = format_pattern_list([data[self.pattern_param]])
+            data = copied
+        super().__init__(data, *args, **kwargs)
+
     @property
     def selection(self) -> NameSelection:
         """The selection, after validation. Check `errors` first, because an invalid field counts as empty."""
@@ -70,3 +84,10 @@ def build_selection_values(selection: NameSelection) -> dict[str, str]:
         "exclude": format_pattern_list(selection.exclude),
         "work_queues_only": "1" if selection.work_queues_only else "",
     }
+
+
+def summarize_matches(noun: str, names: Sequence[str]) -> dict[str, Any]:
+    """Return the context for templates/common/queues/matches.html, apart from its `warning`."""
+    shown = list(dict.fromkeys(filter(None, names)))[:_SHOWN_NAMES]
+    more = sum(name not in shown for name in names)
+    return {"count": format_count_with_noun(len(names), noun), "names": shown, "more": more}

@@ -21,6 +21,7 @@ from brokers.incidents.tracking import build_problem_record
 from brokers.problems.current import invalidate_current_findings
 from brokers.problems.events import close_acknowledged_events
 from brokers.problems.models import AcknowledgmentScope, Occurrence, Source
+from brokers.registry.selection import NameSelection
 from brokers.registry.slots import BATCH
 from brokers.severity import RANKS
 from brokers.units.patterns import escape_glob
@@ -124,6 +125,7 @@ def _create_silences(
         names = names_by_code.setdefault(problem.fault.code if scope is SilenceScope.PROBLEM else "", [])
         if scope in {SilenceScope.PROBLEM, SilenceScope.OBJECT} and problem.fault.kind != "broker":
             names.append(problem.fault.name)
+    pattern = escape_glob(first.fault.name) if SilenceScope.OBJECT in allowed else ""
     intent = {"reason": reason, "ends_ms": ends_ms, "scope": scope.value}
     with _audit_problem_action(actor, "alert.silence", problems, intent), transaction.atomic():
         if first.status is ProblemStatus.RESOLVED:
@@ -135,7 +137,7 @@ def _create_silences(
                 by_whom=actor.who,
                 broker=escape_glob(first.broker.name),
                 vhost=escape_glob(first.fault.vhost),
-                object_=escape_glob(first.fault.name) if names and SilenceScope.OBJECT in allowed else "",
+                selection=NameSelection.from_fields(pattern if names else ""),
                 fault=code,
                 title=first.title if code else "",
                 severity=first.severity.value if code else "",

@@ -9,24 +9,23 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.registry.models import Broker
-from brokers.registry.pattern_check import PatternCheck
+from brokers.registry.pattern_check import ANY_KIND, PatternCheck
 from brokers.series.metrics import Kind
-from brokers.units.patterns import MAX_PATTERN_LENGTH
-from brokers.units.plurals import format_count_with_noun
+from brokers.units.patterns import MAX_PATTERN_LENGTH, escape_glob
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.common.queues.selection_form import SelectionForm
+from dashboard.common.queues.selection_form import SelectionForm, summarize_matches
 from dashboard.core.forms import fields
-
-_SHOWN_NAMES = 5
 
 
 class MatchesForm(SelectionForm):
-    """A selection and where to look. `broker` is a pattern, or an ID if `by_id` is set."""
+    """A selection and where to look. `broker` and `vhost` are patterns, unless `by_id` or `exact_vhost` is set."""
 
-    kind = fields.Choice(choices={kind.value: kind.value for kind in Kind if kind is not Kind.BROKER})
+    kind = fields.Choice(choices={kind: kind for kind in (*Kind, ANY_KIND) if kind != Kind.BROKER})
     broker = fields.Name(max_length=MAX_PATTERN_LENGTH)
     by_id = fields.Checkbox()
     vhost = fields.Name(max_length=MAX_PATTERN_LENGTH)
+    exact_vhost = fields.Checkbox()
+    dead_letters = fields.Checkbox()
 
 
 @require_safe
@@ -34,20 +33,20 @@ def list_matches(request: HttpRequest) -> HttpResponse:
     form, rights = MatchesForm(request.GET), get_request_rights(request)
     if not form.is_valid():
         return render(request, "common/queues/matches.html", {"warning": next(iter(form.errors.values()))[0]})
-    kind, broker, vhost = form.cleaned_data["kind"] or "queue", form.cleaned_data["broker"], form.cleaned_data["vhost"]
+    data, selection = form.cleaned_data, form.selection
+    kind = data["kind"] or Kind.QUEUE.value
+    if kind == ANY_KIND and selection.is_queues_only:
+        kind = Kind.QUEUE.value
     brokers = [one for one in Broker.objects.only("name") if rights.can_see_broker(one.pk)]
-    if form.cleaned_data["by_id"]:
-        brokers, broker = [one for one in brokers if broker in {"", str(one.pk)}], ""
+    if data["by_id"]:
+        brokers = [one for one in brokers if data["broker"] in {"", str(one.pk)}]
+    vhost = escape_glob(data["vhost"]) if data["exact_vhost"] else data["vhost"]
+    place = kind, "" if data["by_id"] else data["broker"], "" if kind == Kind.NODE else vhost
     check = PatternCheck(brokers, lambda broker_id, name: rights.has_role(Role.VIEWER, broker_id, name))
-    place = kind, broker, "" if kind == Kind.NODE else vhost
-    names = check.list_matches(*place, form.selection)
-    shown = list(dict.fromkeys(names))[:_SHOWN_NAMES]
-    context = {
-        "count": format_count_with_noun(len(names), kind),
-        "names": shown,
-        "more": sum(name not in shown for name in names),
-        "warning": check.find_warning(*place, form.selection, "entry"),
-    }
+    dead_letters = data["dead_letters"] and kind == Kind.QUEUE
+    names = check.list_matches(*place, selection, dead_letters=dead_letters)
+    context = summarize_matches("dead-letter queue" if dead_letters else kind, names)
+    context["warning"] = check.find_warning(*place, selection, "entry")
     return render(request, "common/queues/matches.html", context)
 
 

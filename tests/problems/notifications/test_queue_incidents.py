@@ -11,6 +11,7 @@ from brokers.alerts.links import get_problem_url
 from brokers.alerts.silences import create_silence
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.problems.models import Occurrence
+from brokers.registry.selection import NameSelection
 from brokers.severity import Severity
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
@@ -177,7 +178,9 @@ def test_storm_is_bounded_and_does_not_count_silenced_queues(scene, clock):
     assert list_titles(scene) == ["Warning: Failing (1,000 queues on shop)"]
     scene.report(*failing, *(replace(LOSS, name=name) for name in names))
     assert list_titles(scene, 120) == ["Critical: Losing messages (1,000 queues on shop)"]
-    create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_="q0")
+    create_silence(
+        reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", selection=NameSelection.from_fields("q0")
+    )
     scene.report(failing[0])
     [resolved] = scene.run(300, 60)["chat"]
     assert resolved.title.endswith("(999 queues on shop)")
@@ -211,7 +214,12 @@ def test_finding_sets_its_delay_and_links_to_this_is_expected(scene):
 def test_silenced_symptom_does_not_cover_a_new_one(scene, clock):
     scene.report(DEAD_LETTERS)
     assert len(list_titles(scene, 360)) == 1
-    create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_=DEAD_LETTERS.name)
+    create_silence(
+        reason="Known",
+        ends_ms=clock.now_ms + 3_600_000,
+        by_whom="ada",
+        selection=NameSelection.from_fields(DEAD_LETTERS.name),
+    )
     scene.report(DEAD_LETTERS, FAILING)
     assert list_titles(scene) == ["Warning: Failing (pay.a on shop)"]
 
