@@ -109,6 +109,10 @@ class NameSelection:
         selected = f"{noun} {_list_patterns(self.include)}" if self.include else f"all {noun}"
         return f"{selected} except {_list_patterns(self.exclude)}" if self.exclude else selected
 
+    def summarize(self, plural: str = "queues") -> str:
+        """Return the pattern, or "" for everything. If one pattern doesn't say it all, return the description."""
+        return "".join(self.include) if self.is_one_pattern else self.describe(plural)
+
 
 EVERYTHING: Final = NameSelection()
 

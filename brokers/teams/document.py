@@ -2,14 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document import ChannelNames, EscalateAfter, EscalateTo, Line
+from brokers.alerts.document import (
+    ChannelNames,
+    EscalateAfter,
+    EscalateTo,
+    Exclude,
+    Include,
+    Line,
+    WorkQueuesOnly,
+    move_listed_patterns,
+)
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
 from brokers.libraries.work_patterns import WorkPattern
+from brokers.registry.selection import NameSelection
 from brokers.teams.expected import ExpectedDocument, reject_duplicates
 from brokers.teams.models import URL_LENGTH, Team
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
@@ -39,7 +50,7 @@ def _validate_team_name(name: str) -> str:
 
 
 def _expand_pattern_shorthand_to_dict(value: object) -> object:
-    return {"name": value} if isinstance(value, str) else value
+    return {"name": value} if isinstance(value, str) else move_listed_patterns(value, "name")
 
 
 Runbook = Annotated[
@@ -84,7 +95,7 @@ WorkInterval = Annotated[
 
 
 class PatternDocument(BaseModel):
-    """A glob pattern that selects a team's queues by broker, vhost and queue name.
+    """Selects a team's queues by broker, vhost and queue name.
 
     In each field, `*` matches any text and `?` matches one character. An empty field matches everything.
     """
@@ -94,20 +105,32 @@ class PatternDocument(BaseModel):
     broker: Annotated[Line, Field(max_length=200)] = ""
     vhost: Annotated[Line, Field(max_length=NAME_LENGTH)] = ""
     name: Annotated[Line, Field(max_length=NAME_LENGTH)] = ""
+    include: Include = []
+    exclude: Exclude = []
+    work_queues_only: WorkQueuesOnly = False
     work_pattern: WorkPatternName = ""
     work_interval: WorkInterval = ""
 
     @model_validator(mode="after")
     def _check_fields(self) -> Self:
-        if not (self.broker or self.vhost or self.name):
+        if not (self.broker or self.vhost) and self.selection.is_everything:
             raise ValueError("Enter a broker, vhost or queue name. To match every queue, use the name *.")
         check_work_interval(self.work_pattern, self.work_interval)
         return self
 
     @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_fields(self.name, self.include, self.exclude, self.work_queues_only)
+
+    @property
+    def stored_name(self) -> str:
+        """The name pattern, or a label that identifies the selection."""
+        return self.selection.to_stored(NAME_LENGTH)[0]
+
+    @property
     def key(self) -> tuple[str, str, str]:
         """The (broker, vhost, name) patterns, with empty fields normalized to `*`."""
-        return self.broker or "*", self.vhost or "*", self.name or "*"
+        return self.broker or "*", self.vhost or "*", self.stored_name or "*"
 
 
 class TeamDocument(BaseModel):
@@ -136,12 +159,30 @@ class TeamDocument(BaseModel):
     escalate_after: EscalateAfter = DEFAULT_ESCALATE_AFTER_MS
 
 
+def list_team_patterns(team: Team) -> list[PatternDocument]:
+    def read_pattern(fields: dict[str, Any]) -> PatternDocument:
+        name = fields.get("name", "")
+        selection = NameSelection.from_stored(name, team.stored_selections.get(name))
+        return PatternDocument.model_construct(**fields | selection.to_fields("name"))
+
+    return list(map(read_pattern, team.queues))
+
+
+def set_team_patterns(team: Team, patterns: Iterable[PatternDocument]) -> None:
+    team.queues, team.stored_selections = [], {}
+    for pattern in patterns:
+        name, stored = pattern.selection.to_stored(NAME_LENGTH)
+        fields = pattern.model_copy(update=NameSelection.from_fields(name).to_fields("name"))
+        team.queues.append(fields.model_dump(exclude_defaults=True))
+        team.stored_selections |= {name: stored} if stored else {}
+
+
 def team_to_document(team: Team) -> TeamDocument:
     return TeamDocument.model_construct(
         name=team.name,
         runbook=team.runbook,
         members=sorted(member.get_username() for member in team.members.all()),
-        queues=[PatternDocument.model_construct(**pattern) for pattern in team.queues],
+        queues=list_team_patterns(team),
         expected=[ExpectedDocument.model_construct(**pattern) for pattern in team.expected],
         notify=team.notify,
         escalate_to=team.escalate_to,
@@ -151,7 +192,8 @@ def team_to_document(team: Team) -> TeamDocument:
 
 def dump_team_document(document: TeamDocument) -> dict[str, Any]:
     """Return a team as a dict for a YAML file, omitting the fields that have default values."""
-    fields = document.model_dump(mode="json", exclude_defaults=True)
+    queues = [pattern.model_copy(update=pattern.selection.to_fields("name")) for pattern in document.queues]
+    fields = document.model_copy(update={"queues": queues}).model_dump(mode="json", exclude_defaults=True)
     if "members" in fields:
         fields["members"] = sorted(set(fields["members"]))
     return fields

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import msgspec
 from django.db.models import Count, Sum
@@ -17,8 +17,9 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
+from brokers.series.work_queues import WorkQueueLookup
 from brokers.teams.models import Membership, QueueProfile, Team
-from brokers.teams.patterns import PatternMatcher, QueuePattern
+from brokers.teams.patterns import PatternMatcher, QueuePattern, list_queue_patterns
 
 
 class OwnedBy(StrEnum):
@@ -63,6 +64,7 @@ class Owners:
 
     def __init__(self, stored: _OwnershipData) -> None:
         self._stored = stored
+        self._work_queues = WorkQueueLookup()
         self._dead_letter_queues: dict[int, dict[tuple[str, str], bytes]] = {}
 
     @property
@@ -105,7 +107,7 @@ class Owners:
 
         A team owns a vhost if one of the team's patterns matches every queue name in that vhost.
         """
-        pattern = self._get_matcher(broker).match(vhost, "")
+        pattern = self._get_matcher(broker).match_vhost(vhost)
         team = self.teams[pattern.team_id] if pattern else None
         return Ownership(team, OwnedBy.PATTERN, team.runbook) if team else NO_OWNER
 
@@ -123,21 +125,25 @@ class Owners:
     def _find_owning_team(self, broker: Broker, vhost: str, name: str) -> tuple[Team | None, OwnedBy | None]:
         if not self.teams:
             return None, None
-        team, owned_by, is_exact = self._find_team_by_assignment_or_pattern(broker, vhost, name)
+        team, pattern = self._find_team_by_assignment_or_pattern(broker, vhost, name)
+        owned_by = team and (OwnedBy.PATTERN if pattern else OwnedBy.ASSIGNMENT)
+        is_exact = pattern.is_exact if pattern else team is not None
         inherited = None if is_exact else self._find_owner_of_dead_letter_sources(broker, vhost, name)
         return (inherited, OwnedBy.SOURCE_QUEUES) if inherited and inherited is not team else (team, owned_by)
 
     def _find_team_by_assignment_or_pattern(
         self, broker: Broker, vhost: str, name: str
-    ) -> tuple[Team | None, OwnedBy | None, bool]:
+    ) -> tuple[Team | None, QueuePattern | None]:
         profile = self._stored.profiles.get((broker.pk, vhost, name))
         if profile is not None and profile.team_id in self.teams:
-            return self.teams[profile.team_id], OwnedBy.ASSIGNMENT, True
-        pattern = self._get_matcher(broker).match(vhost, name)
-        return (self.teams[pattern.team_id], OwnedBy.PATTERN, pattern.is_exact) if pattern else (None, None, False)
+            return self.teams[profile.team_id], None
+        pattern = self._get_matcher(broker).match(
+            vhost, name, partial(self._work_queues.is_work_queue, broker.pk, vhost, name)
+        )
+        return (self.teams[pattern.team_id] if pattern else None), pattern
 
     def _find_owner_of_dead_letter_sources(self, broker: Broker, vhost: str, name: str) -> Team | None:
-        """Return the team that owns every queue that dead-letters into the given queue, or None."""
+        """Return the team that owns every queue that dead-letters into the given queue, unless it leaves that out."""
         if broker.pk not in self._dead_letter_queues:
             snapshot = get_latest_snapshot(broker.pk)
             queues = snapshot.table(Kind.QUEUE).objects if snapshot else []
@@ -145,14 +151,11 @@ class Owners:
                 (queue.vhost, queue.name): queue.detail for queue in queues if b'"dead_letters_of"' in queue.detail
             }
         encoded = self._dead_letter_queues[broker.pk].get((vhost, name))
-        teams = (
-            {
-                self._find_team_by_assignment_or_pattern(broker, vhost, source)[0]
-                for source in _list_dead_letter_source_queues(encoded)
-            }
-            if encoded
-            else set()
-        )
+        teams = set()
+        for source in _list_dead_letter_source_queues(encoded) if encoded else ():
+            team, pattern = self._find_team_by_assignment_or_pattern(broker, vhost, source)
+            is_left_out = pattern and (pattern.limits.work_queues_only or not pattern.limits.matches_name(name))
+            teams.add(None if is_left_out else team)
         return teams.pop() if len(teams) == 1 else None
 
     def _get_matcher(self, broker: Broker) -> PatternMatcher:
@@ -184,7 +187,7 @@ def _load_ownership_data(version: tuple[object, ...]) -> _OwnershipData:
     return _OwnershipData(
         version,
         teams,
-        [QueuePattern(team.pk, **pattern) for team in teams.values() for pattern in team.queues],
+        list_queue_patterns(teams.values()),
         {(profile.broker_id, profile.vhost, profile.name): profile for profile in QueueProfile.objects.all()},
     )
 

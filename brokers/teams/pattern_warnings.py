@@ -11,7 +11,6 @@ from brokers.problems.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, 
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
-from brokers.registry.selection import NameSelection
 from brokers.teams.document import PatternDocument
 from brokers.teams.expected import ExpectedDocument
 from brokers.units.patterns import explain_pattern_mistake
@@ -20,9 +19,7 @@ from brokers.units.patterns import explain_pattern_mistake
 def list_pattern_warnings(patterns: Iterable[PatternDocument], check: PatternCheck | None = None) -> list[str]:
     """Return a warning for each pattern that matches nothing. Show them only to users who can see every broker."""
     check = check or PatternCheck()
-    warnings = (
-        check.find_warning("queue", one.broker, one.vhost, NameSelection.from_fields(one.name)) for one in patterns
-    )
+    warnings = (check.find_warning("queue", one.broker, one.vhost, one.selection) for one in patterns)
     return list(dict.fromkeys(filter(None, warnings)))
 
 
@@ -40,5 +37,7 @@ def list_expectation_warnings(patterns: Sequence[ExpectedDocument]) -> list[str]
         if pattern.problem not in known:
             hint = "".join(f" Did you mean {code}?" for code in get_close_matches(pattern.problem, known, n=1))
             warnings.append(f"No current problem has the code {pattern.problem}.{hint}")
-        warnings += [f'"{glob}": {advice}' for glob in pattern.key if (advice := explain_pattern_mistake(glob))]
+        warnings += [
+            f'"{glob}": {advice}' for glob in pattern.key if (advice := explain_pattern_mistake(glob, "entry"))
+        ]
     return list(dict.fromkeys(warnings))

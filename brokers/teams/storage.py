@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from django.contrib.auth import get_user_model
 from django.db import transaction
 
 from brokers.alerts.models import Channel
 from brokers.registry.models import Broker
-from brokers.teams.document import PatternDocument, TeamDocument
+from brokers.teams.document import PatternDocument, TeamDocument, list_team_patterns, set_team_patterns
 from brokers.teams.models import QueueProfile, Team
 from brokers.units.patterns import escape_glob
 
@@ -22,7 +22,7 @@ def validate_teams(documents: Sequence[TeamDocument], others: Sequence[Team]) ->
     channels = set(Channel.objects.values_list("name", flat=True))
     usernames = set(get_user_model().objects.values_list("username", flat=True))
     names = {team.name.casefold(): team.name for team in others}
-    patterns = {PatternDocument.model_construct(**one).key: team.name for team in others for one in team.queues}
+    patterns = {claim: team.name for team in others for claim in _iter_claims(list_team_patterns(team))}
     found = {}
     for document in documents:
         errors = {
@@ -33,13 +33,21 @@ def validate_teams(documents: Sequence[TeamDocument], others: Sequence[Team]) ->
         if document.name.casefold() in names:
             errors["name"] = f"A team named “{names[document.name.casefold()]}” already exists."
         names[document.name.casefold()] = document.name
-        for pattern in document.queues:
-            if (owner := patterns.setdefault(pattern.key, document.name)) != document.name:
-                broker, vhost, name = pattern.key
+        for claim in _iter_claims(document.queues):
+            if (owner := patterns.setdefault(claim, document.name)) != document.name:
+                broker, vhost, name, *_ = claim
                 errors["queues"] = f"The team “{owner}” already owns “{name}” in vhost “{vhost}” on broker “{broker}”."
         if any(errors.values()):
             found[document.name] = {field: message for field, message in errors.items() if message}
     return found
+
+
+def _iter_claims(patterns: Iterable[PatternDocument]) -> Iterator[tuple[str, str, str, frozenset[str], bool]]:
+    """Yield a key for each listed name. Two teams can't have the same one."""
+    for pattern in patterns:
+        left_out = frozenset(pattern.exclude), pattern.work_queues_only
+        for name in pattern.selection.include or ["*"]:
+            yield pattern.broker or "*", pattern.vhost or "*", name, *left_out
 
 
 def _describe_unknown_names(noun: str, names: Iterable[str], existing: set[str]) -> str:
@@ -52,7 +60,7 @@ def save_team(document: TeamDocument, team: Team | None, changed_by: str) -> Tea
     """Create or update a team."""
     team = team or Team()
     team.name, team.runbook, team.changed_by = document.name, document.runbook, changed_by[:150]
-    team.queues = [pattern.model_dump(exclude_defaults=True) for pattern in document.queues]
+    set_team_patterns(team, document.queues)
     team.expected = [pattern.model_dump(exclude_defaults=True) for pattern in document.expected]
     team.notify, team.escalate_to, team.escalate_after_ms = (
         document.notify,

@@ -18,6 +18,7 @@ from brokers.teams.document import (
 )
 from brokers.teams.models import URL_LENGTH, QueueProfile, Team
 from dashboard.accounts.models import User
+from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 
@@ -53,22 +54,30 @@ class TeamForm(Form):
             self.add_errors(get_field_errors(error))
 
 
-class PatternForm(Form):
-    """The form for a queue name pattern that assigns matching queues to a team.
+class PatternForm(SelectionForm):
+    """The form that assigns a selection of queues to a team.
 
     After validation, the result is in the `pattern` attribute.
     """
 
-    name = fields.Name("Queue name", "Use * for any text and ? for one character.", example="All queues")
+    pattern_param = "name"
+
     vhost = fields.Name("Vhost", example="All vhosts")
     broker = fields.Name("Broker", example="All brokers")
 
     def clean(self) -> None:
         """Build the pattern from the form's values, and validate it in the same way as the API does."""
+        if self.errors:
+            return
         try:
-            self.pattern = PatternDocument.model_validate(self.cleaned_data)
+            self.pattern = PatternDocument.model_validate(self.cleaned_data | self.selection.to_fields("name"))
         except pydantic.ValidationError as error:
-            self.add_errors({name or "name": message for name, message in get_field_errors(error).items()})
+            self.add_errors(
+                {
+                    "include" if name in {"", "name"} else name: message
+                    for name, message in get_field_errors(error).items()
+                }
+            )
 
 
 class MemberForm(Form):

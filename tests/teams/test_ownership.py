@@ -44,8 +44,8 @@ def test_most_specific_pattern_wins() -> None:
     }
     for ordered in (patterns, patterns[::-1]):
         matcher = PatternMatcher(ordered, "prod")
-        assert {queue: matcher.match(*queue).team_id for queue in expected} == expected
-    assert PatternMatcher(patterns[1:2], "prod").match("other", "mail") is None
+        assert {queue: matcher.match(*queue, lambda: True).team_id for queue in expected} == expected
+    assert PatternMatcher(patterns[1:2], "prod").match("other", "mail", lambda: True) is None
 
 
 def test_dead_letter_queue_inherits_the_owner_of_its_sources(prod: Broker) -> None:

@@ -31,7 +31,7 @@ def test_user_can_create_a_team_and_assign_queues(
     dialog.get_by_role("button", name="Add team").click()
     page.get_by_role("link", name="Add pattern…").click()
     team_url = page.url
-    dialog.get_by_label("Queue name").fill("payments.*")
+    dialog.get_by_label("Queues", exact=True).fill("payments.*")
     dialog.get_by_label("Vhost").fill(vhost)
     dialog.get_by_role("button", name="Add pattern").click()
     expect(page.get_by_role("cell", name="payments.*", exact=True)).to_be_visible()

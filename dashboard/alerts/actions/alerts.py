@@ -113,11 +113,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
 
 
 def _name_objects(selection: NameSelection) -> str:
-    return (
-        "".join(selection.include)
-        if selection.is_one_pattern
-        else selection.describe("queues" if selection.is_queues_only else "objects")
-    )
+    return selection.summarize("queues" if selection.is_queues_only else "objects")
 
 
 def _can_select_rule_for_silence(rights: Rights, rule: Rule, broker: Broker | None, vhost: str) -> bool:

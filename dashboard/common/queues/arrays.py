@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import NamedTuple, TypeVar
 
 import msgspec
@@ -20,6 +20,7 @@ from brokers.by_broker import BrokerCache
 from brokers.metrics.current_values import get_metric_column
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.details import QueueDetail
+from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.registry.slots import KnownObject
 from brokers.series.collected import include_collected
 from brokers.series.current import compute_total_messages
@@ -103,7 +104,7 @@ class QueueAttributes(NamedTuple):
     role_unknown: bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class QueueAttributeColumns:
     """The attributes of one broker's queues, with one array per attribute.
 
@@ -119,6 +120,10 @@ class QueueAttributeColumns:
     named: Flags
     waits: Flags
     role_unknown: Flags
+
+    @cached_property
+    def work(self) -> Flags:
+        return np.array([is_work_queue(queue.name, queue.detail) for queue in self.objects], dtype=np.bool_)
 
 
 TEXTS = ("name", "vhost", "type", "word", "policy", "node", "features")
@@ -371,6 +376,10 @@ class QueueRows:
                 )
         return self._texts[name]
 
+    def build_selection_mask(self, selection: NameSelection) -> Flags:
+        matches = self.get_text_column("name").build_mask_of_matching_rows(selection.build_name_matcher())
+        return matches & self.get_boolean_column("work") if selection.work_queues_only else matches
+
     def get_boolean_column(self, name: str) -> Flags:
         """Return one boolean per queue for the named flag.
 
@@ -379,6 +388,7 @@ class QueueRows:
         - "named": only its name suggests that it is a dead-letter queue.
         - "waits": it is a delay queue.
         - "role_unknown": it may be a dead-letter queue or a delay queue.
+        - "work": it is not a dead-letter, retry or temporary queue.
         - "fresh": its metrics are up to date.
         """
         if name == "fresh":

@@ -32,21 +32,25 @@ _MAX_TEXT_LENGTH = 100_000
 _SHOWN_NAMES = 5
 
 
-def parse_selection_text(text: str) -> list[str]:
+def parse_selection_text(text: str, longest: int = MAX_PATTERN_LENGTH) -> list[str]:
     """Return the patterns in a field or URL parameter. Raise ValueError if there are too many, or one is too long."""
     if len(text) > _MAX_TEXT_LENGTH or len(patterns := parse_pattern_list(text)) > MAX_PATTERNS:
         raise ValueError(f"Enter at most {MAX_PATTERNS:,} names. Use * to match many names.")
-    if any(len(pattern) > MAX_PATTERN_LENGTH for pattern in patterns):
-        raise ValueError(f"A name can have at most {MAX_PATTERN_LENGTH:,} characters. Separate names with commas.")
+    if any(len(pattern) > longest for pattern in patterns):
+        raise ValueError(f"A name can have at most {longest:,} characters. Separate names with commas.")
     return patterns
 
 
 class PatternList(fields.Text):
     """A field for comma-separated names or patterns, which is cleaned to a list."""
 
+    def __init__(self, *args: Any, longest: int = MAX_PATTERN_LENGTH, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.longest = longest
+
     def clean(self, value: Any) -> list[str]:
         try:
-            return parse_selection_text(super().clean(value))
+            return parse_selection_text(super().clean(value), self.longest)
         except ValueError as error:
             raise forms.ValidationError(str(error)) from None
 

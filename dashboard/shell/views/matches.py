@@ -8,13 +8,14 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.registry.models import Broker
-from brokers.registry.pattern_check import ANY_KIND, PatternCheck
+from brokers.registry.pattern_check import ANY_KIND
 from brokers.series.metrics import Kind
 from brokers.units.patterns import MAX_PATTERN_LENGTH, escape_glob
-from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.accounts.rights import get_request_rights
 from dashboard.common.queues.selection_form import SelectionForm, summarize_matches
+from dashboard.common.queues.visible_patterns import build_pattern_check
 from dashboard.core.forms import fields
+from dashboard.core.ids import parse_id
 
 
 class MatchesForm(SelectionForm):
@@ -37,12 +38,10 @@ def list_matches(request: HttpRequest) -> HttpResponse:
     kind = data["kind"] or Kind.QUEUE.value
     if kind == ANY_KIND and selection.is_queues_only:
         kind = Kind.QUEUE.value
-    brokers = [one for one in Broker.objects.only("name") if rights.can_see_broker(one.pk)]
-    if data["by_id"]:
-        brokers = [one for one in brokers if data["broker"] in {"", str(one.pk)}]
+    broker_id = (parse_id(data["broker"]) or 0) if data["by_id"] and data["broker"] else None
     vhost = escape_glob(data["vhost"]) if data["exact_vhost"] else data["vhost"]
     place = kind, "" if data["by_id"] else data["broker"], "" if kind == Kind.NODE else vhost
-    check = PatternCheck(brokers, lambda broker_id, name: rights.has_role(Role.VIEWER, broker_id, name))
+    check = build_pattern_check(rights, broker_id)
     dead_letters = data["dead_letters"] and kind == Kind.QUEUE
     names = check.list_matches(*place, selection, dead_letters=dead_letters)
     context = summarize_matches("dead-letter queue" if dead_letters else kind, names)

@@ -14,7 +14,7 @@ import numpy as np
 from django.http import Http404
 
 from brokers import clock
-from brokers.teams.document import PatternDocument
+from brokers.teams.document import PatternDocument, list_team_patterns
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import Team
 from brokers.teams.ownership import get_user_team_ids, load_owners
@@ -70,7 +70,7 @@ class VisibleTeams:
 
         Patterns for brokers or vhosts that the user can't access are left out, because they could reveal names.
         """
-        patterns = (PatternDocument.model_construct(**pattern) for pattern in team.queues)
+        patterns = list_team_patterns(team)
         return [
             pattern
             for pattern in patterns

@@ -6,7 +6,6 @@ from collections import Counter
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
-import numpy as np
 from django.db.models import Count
 
 from brokers.alerts.models import Channel, Rule
@@ -53,14 +52,14 @@ def build_queue_pattern_rows(directory: VisibleTeams, team: Team) -> list[Patter
     """Return a team's queue patterns that the user can see, each with the number of matching queues."""
     rows = directory.rows
     owners = get_owner_column(rows)
-    is_owned, names = owners.build_mask_of_matching_rows(team.name.__eq__), rows.get_text_column("name")
+    is_owned = owners.build_mask_of_matching_rows(team.name.__eq__)
     listed = []
     for pattern in directory.list_visible_queue_patterns(team):
-        in_place = np.flatnonzero(
+        matching = (
             _flag_rows_matching_pattern(rows, "broker", pattern.broker)
             & _flag_rows_matching_pattern(rows, "vhost", pattern.vhost)
+            & rows.build_selection_mask(pattern.selection)
         )
-        matching = [row for row in in_place.tolist() if fnmatchcase(names.get_text(row), pattern.name or "*")]
         counts = Counter(is_owned[matching].tolist())
         listed.append(PatternRow(pattern, counts[True], counts[False]))
     return listed

@@ -11,6 +11,7 @@ from brokers.alerts.channels.services import create_channel
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Notification, Recipient
 from brokers.alerts.silences import create_silence
+from brokers.registry.selection import NameSelection
 from brokers.severity import Severity
 from dashboard import schedule
 from tests.alerts.receivers import Receiver, status
@@ -114,7 +115,7 @@ def test_reminder_reopens_an_incident_that_was_resolved_in_the_pager(scene, page
 def test_end_of_a_silence_reuses_the_incident(scene, pager, clock):
     scene.report(FAILING)
     assert pager.watch(scene, 240) == ["paged"]
-    create_silence(reason="Deploy", ends_ms=clock.now_ms + 90_000, by_whom="ada", object_="pay.a")
+    create_silence(reason="Deploy", ends_ms=clock.now_ms + 90_000, by_whom="ada", selection=NameSelection(("pay.a",)))
     assert pager.watch(scene, 180) == ["added"]
 
 

@@ -1,0 +1,14 @@
+"""Checks name patterns against only the objects that a user can see."""
+
+from __future__ import annotations
+
+from brokers.registry.models import Broker
+from brokers.registry.pattern_check import PatternCheck
+from dashboard.accounts.rights import Rights, Role
+
+
+def build_pattern_check(rights: Rights, broker_id: int | None = None) -> PatternCheck:
+    """Return a check on one broker, or on all that the user can see."""
+    brokers = (one for one in Broker.objects.only("name") if broker_id in {None, one.pk})
+    visible = [one for one in brokers if rights.can_see_broker(one.pk)]
+    return PatternCheck(visible, lambda pk, vhost: rights.has_role(Role.VIEWER, pk, vhost))
