@@ -9,6 +9,7 @@ from typing import ClassVar
 from django.db import models
 
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.units.patterns import unescape_glob
 
 
@@ -18,14 +19,16 @@ class FollowMode(models.TextChoices):
 
 
 class AutoScanRule(models.Model):
-    """Makes Warren follow a broker's dead-letter queues. `vhost` and `queue` are glob patterns.
+    """Makes Warren follow a broker's dead-letter queues. `vhost` is a glob pattern.
 
     In either mode, a matching queue is scanned unless it has a `CollectedQueue` row.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
     vhost = models.CharField(max_length=255, default="*")
+    # Read and write `selection`, not these two columns.
     queue = models.CharField(max_length=255, default="*")
+    stored_selection = models.JSONField(null=True, blank=True)
     mode = models.CharField(max_length=10, choices=FollowMode.choices, default="scan", db_default="scan")
     # Accepts `safety.DELIVERY_COUNT_RISK`.
     raise_delivery_counts = models.BooleanField(default=False, db_default=False)
@@ -36,14 +39,23 @@ class AutoScanRule(models.Model):
             models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_rule"),
         ]
 
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_stored("" if self.queue == "*" else self.queue, self.stored_selection)
+
+    @selection.setter
+    def selection(self, selection: NameSelection) -> None:
+        pattern, self.stored_selection = selection.to_stored(255)
+        self.queue = pattern or "*"
+
     @cached_property
     def only_queue(self) -> tuple[str, str] | None:
-        """The vhost and queue, if neither pattern has a wildcard."""
-        names = unescape_glob(self.vhost), unescape_glob(self.queue)
+        """The vhost and queue, if the rule names only one queue."""
+        names = unescape_glob(self.vhost), self.selection.only_name
         return names if all(names) else None
 
     def matches(self, vhost: str, queue: str) -> bool:
-        return fnmatchcase(vhost, self.vhost) and fnmatchcase(queue, self.queue)
+        return fnmatchcase(vhost, self.vhost) and self.selection.matches_name(queue)
 
 
 class AutoScanSchedule(models.Model):

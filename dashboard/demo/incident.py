@@ -22,6 +22,7 @@ from brokers.auto_scans.models import FollowMode
 from brokers.collect.models import PollState
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.series.models import Snapshot
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
@@ -100,7 +101,7 @@ def _start_collecting(broker: Broker, _folder: Path) -> None:
     if is_collected(broker.pk, SHOP, COLLECTED_QUEUE):
         return
     if not AuditEntry.objects.filter(action="collecting.stop", subject=COLLECTED_QUEUE).exists():
-        rule = auto_scans.load_rule(broker, SHOP, COLLECTED_QUEUE)
+        rule = auto_scans.load_rule(broker, SHOP, NameSelection((COLLECTED_QUEUE,)))
         rule.mode = FollowMode.COLLECT
         auto_scans.save_rule(_MAYA, rule, [(SHOP, COLLECTED_QUEUE)], allow_policy=True)
 

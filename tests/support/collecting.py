@@ -9,13 +9,14 @@ from brokers.auto_scans.collecting.schedule import start_collecting
 from brokers.auto_scans.models import CollectedQueue, FollowMode
 from brokers.jobs.models import Job
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from tests.support.messages import run_job_inline
 
 
 def confirm_collecting(broker: Broker, vhost: str, *queues: str, allow_policy: bool = True) -> None:
-    rule = load_rule(broker, vhost, "*")
+    rule = load_rule(broker, vhost, NameSelection())
     rule.mode = FollowMode.COLLECT
     save_rule(get_startup_actor(), rule, [(vhost, queue) for queue in queues], allow_policy=allow_policy)
 

@@ -19,6 +19,7 @@ from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError
 from brokers.messages.archive.space import count_messages_by_queue
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_role
@@ -47,10 +48,14 @@ class RulePreview:
     unchecked: int
 
 
-def load_rule(broker: Broker, vhost: str, queue: str) -> AutoScanRule:
-    """Return the rule with these patterns, or a new unsaved one. An empty pattern matches everything."""
-    patterns = {"vhost": vhost or "*", "queue": queue or "*"}
-    rule = broker.auto_scan_rules.filter(**patterns).first() or AutoScanRule(broker=broker, **patterns)
+def load_rule(broker: Broker, vhost: str, selection: NameSelection) -> AutoScanRule:
+    """Return the rule with these patterns, in any order, or a new unsaved one. An empty pattern matches everything."""
+    if any(len(pattern) > 255 for pattern in selection.include):
+        raise ActionRefusedError("A queue pattern can have at most 255 characters.")
+    include = () if selection.include == ("*",) else tuple(sorted(selection.include))
+    rule = AutoScanRule(broker=broker, vhost=vhost or "*")
+    rule.selection = NameSelection(include, () if selection.only_name else tuple(sorted(selection.exclude)))
+    rule = broker.auto_scan_rules.filter(vhost=rule.vhost, queue=rule.queue).first() or rule
     if rule.only_queue and is_collected(broker.pk, *rule.only_queue):
         # A caller that names no mode must not stop collecting.
         rule.mode = FollowMode.COLLECT
@@ -79,6 +84,14 @@ def list_queues_to_stop(rule: AutoScanRule) -> dict[QueueKey, int]:
     return {key: counts[key] for key in sorted(counts) if key in own or key == rule.only_queue}
 
 
+def list_excluded_but_collected(rule: AutoScanRule) -> list[str]:
+    """Return the names of the queues that this rule excludes, and that another rule goes on collecting."""
+    unlimited = AutoScanRule(vhost=rule.vhost)
+    unlimited.selection = NameSelection(rule.selection.include)
+    collected = get_collected_queues().filter(broker=rule.broker).order_by("queue").values_list("vhost", "queue")
+    return [key[1] for key in collected if unlimited.matches(*key) and not rule.matches(*key)]
+
+
 def save_rule(
     actor: Actor, rule: AutoScanRule, queues: Collection[QueueKey] = (), *, allow_policy: bool = False
 ) -> RuleChange:
@@ -92,7 +105,10 @@ def save_rule(
         checked = _check_queues(actor, rule, set(queues), allow_policy=allow_policy)
         stopped = [] if collects else _stop_collecting(actor, rule)
         saved, is_new = AutoScanRule.objects.update_or_create(
-            options, broker=rule.broker, vhost=rule.vhost, queue=rule.queue
+            options | {"stored_selection": rule.stored_selection},
+            broker=rule.broker,
+            vhost=rule.vhost,
+            queue=rule.queue,
         )
         rule.pk = saved.pk
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
@@ -189,7 +205,8 @@ def _stop_collecting(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
 
 
 def _audit(actor: Actor, action: str, rule: AutoScanRule, **options: object) -> AbstractContextManager[AuditedAction]:
-    intent = {"broker": rule.broker.name, "vhost": rule.vhost, "queue": rule.queue, **options}
+    selection = {name: value for name, value in rule.selection.to_fields("queue").items() if value}
+    intent = {"broker": rule.broker.name, "vhost": rule.vhost, **(selection or {"queue": "*"}), **options}
     return act(actor, action, needs=Role.ADMINISTRATOR, subject=rule.broker.name, intent=intent)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Literal
 
@@ -10,10 +11,12 @@ from django.shortcuts import get_object_or_404
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
+from brokers.alerts.document import Exclude, Include
 from brokers.auto_scans.models import AutoScanRule
 from brokers.auto_scans.preview import MAX_QUEUES, QueueKey, Verdict
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
@@ -37,11 +40,17 @@ class ConfirmedQueue(StrictSchema):
 
 
 class RulePatterns(Schema):
-    """`vhost` and `queue` are glob patterns."""
+    """`vhost` and `queue` are glob patterns. `include` replaces the default `queue`."""
 
     broker_id: Id
     vhost: Text = Field("*", min_length=1, max_length=255)
     queue: Text = Field("*", min_length=1, max_length=255)
+    include: Include = []
+    exclude: Exclude = []
+
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_fields("" if self.queue == "*" else self.queue, self.include, self.exclude)
 
 
 class ModeVerdict(Schema):
@@ -71,12 +80,9 @@ class AutoScanRulePreview(Schema):
     unchecked: int = Field(description="How many more queues match.")
 
 
-class NewAutoScanRule(StrictSchema):
-    """The dead-letter queues to scan or collect. `vhost` and `queue` are glob patterns."""
+class NewAutoScanRule(RulePatterns, StrictSchema):
+    """The dead-letter queues to scan or collect. `include` replaces the default `queue`."""
 
-    broker_id: Id
-    vhost: Text = Field("*", min_length=1, max_length=255)
-    queue: Text = Field("*", min_length=1, max_length=255)
     raise_delivery_counts: bool = Field(
         default=False, description=f"Scan quorum queues despite this risk: {DELIVERY_COUNT_RISK}"
     )
@@ -105,7 +111,9 @@ class SavedAutoScanRule(Schema):
     id: int
     broker_id: int
     vhost: str
-    queue: str
+    queue: str = Field(description="Empty if `include` has several patterns.")
+    include: Include
+    exclude: Exclude
     raise_delivery_counts: bool
     mode: _Mode
 
@@ -138,7 +146,7 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the rules. Requires the administrator role on all brokers."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     rules = AutoScanRule.objects.all()
-    return build_page(request, query, list(rules[query.page_slice]), rules.count())
+    return build_page(request, query, list(map(_serialize_rule, rules[query.page_slice])), rules.count())
 
 
 @router.post(
@@ -147,18 +155,18 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     response={201: SavedAutoScanRule},
     summary="Add an automatic scan rule",
 )
-def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule]:
+def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[SavedAutoScanRule]:
     """Add a rule, or replace the one with the same patterns. Requires the administrator role on all brokers."""
     broker = get_broker_or_404(get_api_rights(request), body.broker_id)
     actor = get_api_actor(request)
-    rule = acting.load_rule(broker, body.vhost, body.queue)
+    rule = acting.load_rule(broker, body.vhost, body.selection)
     rule.mode = body.mode or rule.mode
     rule.raise_delivery_counts = body.raise_delivery_counts
     queues = [(one.vhost, one.queue) for one in body.queues]
     change = acting.save_rule(actor, rule, queues, allow_policy=body.allow_policy)
     if body.put_back:
         _put_back(actor, broker, change.stopped)
-    return Status(HTTPStatus.CREATED, rule)
+    return Status(HTTPStatus.CREATED, _serialize_rule(rule))
 
 
 @router.delete(
@@ -216,7 +224,7 @@ def list_queues(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
 def preview_rule(request: HttpRequest, query: Query[RulePatterns]) -> AutoScanRulePreview:
     """Check which matching queues can be scanned or collected. Requires the administrator role on all brokers."""
     broker = get_broker_or_404(get_api_rights(request), query.broker_id)
-    preview = acting.preview_rule(get_api_actor(request), acting.load_rule(broker, query.vhost, query.queue))
+    preview = acting.preview_rule(get_api_actor(request), acting.load_rule(broker, query.vhost, query.selection))
     queues = [
         PreviewedQueue(
             vhost=one.vhost,
@@ -230,6 +238,12 @@ def preview_rule(request: HttpRequest, query: Query[RulePatterns]) -> AutoScanRu
         for one in preview.queues
     ]
     return AutoScanRulePreview(queues=queues, unchecked=preview.unchecked)
+
+
+def _serialize_rule(rule: AutoScanRule) -> SavedAutoScanRule:
+    fields = {name: getattr(rule, name) for name in ("id", "broker_id", "vhost", "raise_delivery_counts", "mode")}
+    selection = replace(rule.selection, include=rule.selection.include or ("*",))
+    return SavedAutoScanRule.model_validate(fields | selection.to_fields("queue"))
 
 
 def _serialize_verdict(verdict: Verdict) -> ModeVerdict:

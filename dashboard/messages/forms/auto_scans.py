@@ -11,7 +11,7 @@ from brokers.auto_scans.models import FollowMode
 from brokers.auto_scans.preview import MAX_QUEUES, QueueKey
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
-from dashboard.core.forms.base import Form
+from dashboard.common.queues.selection_form import PatternList, SelectionForm
 from dashboard.core.forms.fields import Checkbox, Choice, Name
 
 _Name = Annotated[str, msgspec.Meta(max_length=255, pattern=r"^[^\x00]+$")]
@@ -28,10 +28,13 @@ class _ShownQueues(forms.Field):
             raise forms.ValidationError("The list of queues is invalid.") from None
 
 
-class AutoScanRuleForm(Form):
+class AutoScanRuleForm(SelectionForm):
+    pattern_param = "queue"
+
     broker = Choice("Broker", required=True, choices=lambda: list(Broker.objects.values_list("pk", "name")))
     vhost = Name("Vhost", "Leave blank for all vhosts. Use * as a wildcard.", max_length=255)
-    queue = Name("Dead-letter queue", "Leave blank for all dead-letter queues. Use * as a wildcard.", max_length=255)
+    include = PatternList("Dead-letter queues", example="All, or orders.*, billing.dlq", mono=True, longest=255)
+    work_queues_only = None  # type: ignore[assignment]
     mode = Choice(choices=FollowMode.choices)
     scan_queues = _ShownQueues(required=False)
     collect_queues = _ShownQueues(required=False)

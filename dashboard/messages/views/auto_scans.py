@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from http import HTTPStatus
 from typing import Any
+from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.core.paginator import Paginator
@@ -21,11 +22,11 @@ from brokers.auto_scans.status import find_collecting_rule
 from brokers.messages.archive.space import load_settings
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
-from brokers.registry.selection import NameSelection
 from brokers.units.patterns import escape_glob
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
+from dashboard.common.queues.selection_form import build_selection_values
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import auto_scans as acting
 from dashboard.messages.forms.auto_scans import AutoScanRuleForm
@@ -39,7 +40,9 @@ def auto_scans_page(request: HttpRequest) -> HttpResponse:
     covered = list_covered_queues()
     waiting = Counter(queue.status.unconfirmed_rule for queue in covered)
     context = {
-        "rules": [(rule, waiting[rule]) for rule in AutoScanRule.objects.select_related("broker")],
+        "rules": [
+            (rule, waiting[rule], _build_change_url(rule)) for rule in AutoScanRule.objects.select_related("broker")
+        ],
         "queues": Paginator(covered, 50).get_page(request.GET.get("page")),
     }
     return render(request, "messages/auto_scans/settings.html", context)
@@ -56,7 +59,7 @@ def add_rule(request: HttpRequest) -> HttpResponse:
         status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
         return render(request, "messages/auto_scans/add.html", {"form": form}, status=status)
     values = form.cleaned_data
-    rule = acting.load_rule(get_object_or_404(Broker, pk=values["broker"]), values["vhost"], values["queue"])
+    rule = acting.load_rule(get_object_or_404(Broker, pk=values["broker"]), values["vhost"], form.selection)
     if request.method == "GET" or "check" in request.POST:
         return _render_choice(request, rule, values["mode"])
     rule.mode = values["mode"] or rule.mode
@@ -84,10 +87,16 @@ def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 
 def _read_link(request: HttpRequest) -> dict[str, str] | None:
     """A link has a queue's `name`, or else patterns. It can't preselect a risky option."""
-    values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "queue", "mode")}
+    values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "queue", "include", "exclude", "mode")}
     if name := request.GET.get("name"):
         return values | {"vhost": escape_glob(values["vhost"]), "queue": escape_glob(name)}
-    return values if values["queue"] else None
+    return values if values["queue"] or values["include"] else None
+
+
+def _build_change_url(rule: AutoScanRule) -> str:
+    values = build_selection_values(rule.selection)
+    place = {"broker": rule.broker_id, "vhost": rule.vhost, "include": values["include"] or "*"}
+    return f"{reverse('pages:auto_scans_add')}?{urlencode(place | {'exclude': values['exclude']})}"
 
 
 def _get_next_url(request: HttpRequest) -> str:
@@ -107,6 +116,8 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
         "rule": rule,
         "mode": mode or (in_force or rule).mode,
         "problem": problem,
+        "selection": build_selection_values(rule.selection),
+        "still_collected": acting.list_excluded_but_collected(rule),
         "preview": preview,
         "scan": _describe_mode(queues, FollowMode.SCAN),
         "collect": _describe_mode(queues, FollowMode.COLLECT),
@@ -149,7 +160,7 @@ def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[Que
         obstacles = set(blocked.values())
         why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
         messages.warning(request, f"Saved the rule, but Warren can’t scan {_name_queues(list(blocked))}. {why}")
-    patterns = escape_glob(rule.broker.name), rule.vhost, NameSelection.from_fields(rule.queue)
+    patterns = escape_glob(rule.broker.name), rule.vhost, rule.selection
     if not checked and (warning := PatternCheck().find_warning("queue", *patterns, entry="rule")):
         messages.warning(request, warning)
 

@@ -95,6 +95,30 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
 
 
 @pytest.mark.slow
+def test_an_excluded_queue_is_never_collected(site, admin):
+    for name in ("a,b.dlq", "audit.dlq", "other.dlq"):
+        site.declare(name, 2)
+    site.poll()
+    api, settings = make_api_client(admin), "/settings/automatic-scans"
+    form = Page.open(client_of(admin), f"{settings}/add?broker={site.broker.pk}")
+    dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
+    dialog.press("Start collecting", mode="collect")
+    [rule] = api.get(RULES)["items"]
+    assert (rule["queue"], rule["include"], rule["exclude"]) == ("", ["a*", "a,b.dlq", "orders*"], ["audit.*"])
+    same = {"broker_id": site.broker.pk, "vhost": site.vhost, "include": rule["include"][::-1], "exclude": "audit.*"}
+    assert api.call("POST", RULES, same | {"mode": "collect"}).json()["id"] == rule["id"]
+    confirmed = {"mode": "collect", "queues": [{"vhost": site.vhost, "queue": "audit.dlq"}]}
+    assert "doesn’t match the rule" in api.call("POST", RULES, same | confirmed).json()["detail"]
+    collect_now(site.broker)
+    site.run_due_scans()
+    assert [site.count(name)[0] for name in ("a,b.dlq", QUEUE, "audit.dlq", "other.dlq")] == [0, 0, 2, 2]
+    assert site.count_scanned("audit.dlq") is None
+    assert "Except audit.*" in Page.open(client_of(admin), settings).text
+    second = form.press("Continue", vhost=site.vhost, exclude="orders*")
+    assert f"Another rule still collects {QUEUE}" in second.text
+
+
+@pytest.mark.slow
 def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
     api = make_api_client(admin)
     site.declare("orders", 0, "quorum", **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE})

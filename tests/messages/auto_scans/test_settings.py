@@ -54,6 +54,8 @@ def test_the_api_manages_rules_for_administrators_only(shop):
         "broker_id": shop.pk,
         "vhost": "*",
         "queue": "*",
+        "include": [],
+        "exclude": [],
         "raise_delivery_counts": False,
         "mode": "scan",
     }

@@ -17,6 +17,7 @@ from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch import collecting, failures
 from brokers.messages.replay.watch.repeat_failures import delete_old_failures
 from brokers.messages.scans.store import get_usable_scans
+from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from dashboard.messages.actions.put_back import start_undo_put_back
@@ -50,7 +51,7 @@ class Incident:
 
     def leave_in_queue(self):
         """Add the rule for automatic scans, with its policy."""
-        rule = load_rule(self.row, self.vhost, "dead")
+        rule = load_rule(self.row, self.vhost, NameSelection(("dead",)))
         rule.raise_delivery_counts = True
         save_rule(get_startup_actor(), rule, [(self.vhost, "dead")], allow_policy=True)
 
