@@ -16,33 +16,35 @@ from dashboard.charts.plots.chart_metrics import (
 from dashboard.charts.plots.chart_url import (
     ALL_BROKERS,
     BYS,
+    LONGEST,
     LONGEST_PATTERN,
     MOST_SERIES,
     MOST_TOPS,
     RANKED,
+    TOO_MANY_NAMES,
     ChartUrl,
     TopRanking,
     parse_top_ranking,
 )
 from dashboard.charts.queries.series_list import describe_list_scope
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.selection_form import PatternList, SelectionForm, build_selection_values
 from dashboard.core.forms import fields
-from dashboard.core.forms.base import Form
 
 # Per broker.
 _MOST_VHOSTS = 200
 _INVALID_COUNT = f"A list must have 1 to {MOST_SERIES} series."
 
 
-class ListForm(Form):
+class ListForm(SelectionForm):
     """Edits the list `start` if it is on the chart and `is_edit` is set. Otherwise, `start` only supplies defaults."""
 
     top: TopRanking
+    pattern_param = "top_pattern"
 
     top_of = fields.OpenChoice("Objects")
-    top_pattern = fields.Text(
-        "Name pattern", "Use * for any text. Leave blank for all names.", mono=True, max_length=LONGEST_PATTERN
-    )
+    include = PatternList("Names", example="All, or orders.*, billing", mono=True, longest=LONGEST_PATTERN)
+    exclude = PatternList("Except", example="None, or *.test", mono=True, longest=LONGEST_PATTERN)
     top_team = fields.OpenChoice("Team")
     top_measure = fields.OpenChoice("Metric")
     top_n = fields.WholeNumber(
@@ -68,7 +70,7 @@ class ListForm(Form):
     ) -> None:
         initial = {
             "top_of": _format_scope(start.kind, start.broker_id, start.vhost),
-            "top_pattern": start.pattern,
+            **build_selection_values(start.selection),
             "top_team": start.team,
             "top_measure": start.measure,
             "top_n": start.number,
@@ -109,11 +111,13 @@ class ListForm(Form):
         else:
             self.top = replace(
                 top,
-                pattern=data["top_pattern"],
+                selection=replace(self.selection, work_queues_only=data["work_queues_only"] and top.kind is Kind.QUEUE),
                 team=int(team) if team else None,
                 lowest=data["top_lowest"],
                 skip_dlq=data["top_skip_dlq"] and top.kind is Kind.QUEUE,
             )
+            if len(self.top.url_param_value) > LONGEST:
+                self.add_error("include", TOO_MANY_NAMES)
 
     def build_chart_url(self) -> ChartUrl:
         """Return the chart with the list added or replaced."""

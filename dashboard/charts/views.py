@@ -14,6 +14,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
 from brokers.series.metrics import Kind
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.rule_access import may_create_rules
@@ -23,6 +24,7 @@ from dashboard.charts.plots.chart_metrics import group_metrics_by_kind
 from dashboard.charts.plots.chart_url import COMPARES, MOST_SERIES, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.plots.series_csv import generate_series_csv
 from dashboard.charts.queries.cards import append_query_params
+from dashboard.charts.queries.list_candidates import find_candidates
 from dashboard.charts.queries.object_picker import PickerResult, search_objects_to_add_to_chart
 from dashboard.charts.queries.page import (
     ChartPage,
@@ -35,6 +37,8 @@ from dashboard.charts.queries.page import (
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.charts.queries.series_list import build_default_list, build_editor_rows, list_suggested_charts
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.selection_form import summarize_matches
+from dashboard.common.queues.visible_patterns import build_pattern_check
 from dashboard.core.in_place import REFRESH_HEADER
 from dashboard.core.responses import CSV, build_download_response
 from dashboard.teams.queries.directory import VisibleTeams
@@ -172,9 +176,28 @@ def _build_list_form(request: HttpRequest, address: ChartUrl, brokers: list[Visi
     return ListForm(data, address, start, brokers, teams, is_edit=edited is not None)
 
 
+@require_safe
+def list_matches(request: HttpRequest) -> HttpResponse:
+    """List what the list form matches. Unlike the shared view, this applies the team and the metric's default skips."""
+    rights, data = get_request_rights(request), request.GET.dict() | {"top_n": "1", "top_by": "max"}
+    brokers, start = list_broker_states(rights, clock.now_ms()), TopRanking(1, "ready", "max", Kind.QUEUE, None)
+    form = ListForm(data, ChartUrl(), start, brokers, VisibleTeams(rights).teams, is_edit=False)
+    if not form.is_valid():
+        return render(request, "common/queues/matches.html", {"warning": next(iter(form.errors.values()))[0]})
+    top = form.top
+    brokers = [broker for broker in brokers if top.broker_id in {None, broker.id}]
+    names = sorted(one.name for broker in brokers for one in find_candidates(rights, broker, top).list_by_name())
+    context = summarize_matches(top.kind, names)
+    if top.kind is not Kind.BROKER:
+        check = build_pattern_check(rights, top.broker_id)
+        context["warning"] = check.find_warning(top.kind, "", escape_glob(top.vhost or ""), top.selection)
+    return render(request, "common/queues/matches.html", context)
+
+
 urlpatterns: list[URLPattern] = [
     path("charts", charts_view, name="charts"),
     path("charts/pick", search_chart_series, name="charts_pick"),
+    path("charts/matches", list_matches, name="charts_matches"),
     path("charts/csv", export_chart_csv, name="charts_csv"),
     path("charts/points", chart_points_json, name="charts_points"),
 ]

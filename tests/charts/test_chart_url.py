@@ -9,6 +9,7 @@ from zoneinfo import ZoneInfo
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import (
@@ -50,7 +51,12 @@ def tops(draw: st.DrawFn) -> TopRanking:
         kind,
         draw(st.none() | ids),
         vhost,
-        draw(names),
+        NameSelection.from_fields(
+            draw(names),
+            draw(st.lists(names, max_size=1)),
+            draw(st.lists(names, max_size=2)),
+            kind is Kind.QUEUE and draw(st.booleans()),
+        ),
         draw(st.none() | ids) if kind is Kind.QUEUE else None,
     )
 

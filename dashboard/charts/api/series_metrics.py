@@ -5,15 +5,19 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Any
 
+from django.db.models import Q
 from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers import clock
+from brokers.alerts.document import Exclude, Include, WorkQueuesOnly
 from brokers.clock import HOUR_MS
 from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
 from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.selection import NameSelection
+from brokers.registry.slots import build_deleted_filter, iter_objects
 from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
@@ -68,6 +72,9 @@ class TopQuery(Schema):
     vhost: list[Text] = Field(
         [], max_length=500, description="Only objects in these vhosts. Defaults to all vhosts that you can see."
     )
+    include: Include = []
+    exclude: Exclude = []
+    work_queues_only: WorkQueuesOnly = False
     from_: str = Field("", alias="from", description="RFC 3339 or Unix seconds. Defaults to an hour before `to`.")
     to: str = Field("", description="RFC 3339 or Unix seconds. Defaults to now.")
 
@@ -184,9 +191,17 @@ def _validate_ranking_query(query: TopQuery) -> tuple[int, int]:
 
 def _list_object_ids_to_rank(person: Rights, broker: Broker, query: TopQuery, start_ms: int) -> list[int] | None:
     """Return the time series IDs of the objects to rank, or None to rank all objects."""
-    if person.can_see_whole_broker(broker.pk) and not query.vhost:
+    work_queues_only = query.work_queues_only and query.kind is Kind.QUEUE
+    selection = NameSelection.from_fields("", query.include, query.exclude, work_queues_only)
+    if person.can_see_whole_broker(broker.pk) and not query.vhost and selection.is_everything:
         return None
     if query.kind is Kind.NODE and not person.can_see_whole_broker(broker.pk):
         raise Http404(f"Node not found on {broker.name}, or you don't have access to it.")
     # The first rollup sample can begin up to an hour before the range.
-    return resolve_series_objects(person, broker, query.kind, query.vhost, (), start_ms - HOUR_MS).series_ids
+    since_ms = start_ms - HOUR_MS
+    visible = resolve_series_objects(person, broker, query.kind, query.vhost, (), since_ms).series_ids
+    if selection.is_everything:
+        return visible
+    objects = iter_objects(broker.pk, query.kind, Q(gone_ms=None) | build_deleted_filter(since_ms, clock.now_ms()))
+    selected = {one.slot for one in objects if selection.matches(one)}
+    return [slot for slot in visible if slot in selected]

@@ -76,7 +76,10 @@ def set_panel_chart(actor: Actor, dashboard: Dashboard, panel_id: str, chart: Ch
             raise ActionRefusedError("This panel was changed or removed while you were editing it.")
         panel = _get_whole_panel(viewer, current, panel_id)
         hidden = viewer.find_hidden(panel)
-        merged = replace(chart, sources=(*chart.sources, *hidden.sources), tops=(*chart.tops, *hidden.tops))
+        # A list with hidden patterns is kept whole, in place of the part that the user saw.
+        partial_tops = set(viewer.restrict(panel).tops) - set(panel.chart.tops)
+        tops = [top for top in chart.tops if top not in partial_tops]
+        merged = replace(chart, sources=(*chart.sources, *hidden.sources), tops=(*tops, *hidden.tops))
         if len(merged.sources) > MOST_SERIES or len(merged.tops) > MOST_TOPS:
             raise ActionRefusedError("Together with the series that you can’t see, this panel has too many series.")
         author_id = panel.author_id if hidden.tops else actor.rights.user_id

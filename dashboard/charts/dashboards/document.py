@@ -5,9 +5,10 @@ from __future__ import annotations
 from difflib import get_close_matches
 from typing import Annotated, Literal, Self
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document import Duration, Line
+from brokers.alerts.document import Duration, Line, WorkQueuesOnly, move_listed_patterns
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from dashboard.charts.dashboards.models import MAX_PANELS, NAME_LENGTH
@@ -16,6 +17,8 @@ from dashboard.charts.plots.chart_url import LONGEST, MOST_SERIES
 
 _Title = Annotated[Line, Field(max_length=NAME_LENGTH), AfterValidator(str.strip)]
 _BrokerText = Annotated[str, Field(max_length=LONGEST)]
+# Unlike in a rule, a pattern may contain a line break, because a chart's URL can.
+_Patterns = Annotated[list[_BrokerText], BeforeValidator(lambda value: [value] if isinstance(value, str) else value)]
 # The fields that identify an object of each kind, besides its broker.
 IDENTITY = {
     Kind.BROKER: (),
@@ -31,7 +34,7 @@ class _Document(BaseModel):
 
 
 class SeriesDocument(_Document):
-    """A metric of one object. With `top`, `pattern` or `team`, a metric of the highest-ranking objects."""
+    """A metric of one object. With `top`, `team` or a selection, a metric of the highest-ranking objects."""
 
     metric: str
     kind: Kind = Kind.QUEUE
@@ -39,15 +42,27 @@ class SeriesDocument(_Document):
     vhost: _BrokerText | None = None
     name: _BrokerText | None = None
     pattern: _BrokerText | None = None
+    include: _Patterns = []
+    exclude: _Patterns = []
+    work_queues_only: WorkQueuesOnly = False
     team: _BrokerText | None = None
     top: Annotated[int, Field(ge=1, le=MOST_SERIES)] | None = None
     by: By = "max"
     order: Literal["highest", "lowest"] = "highest"
     skip: Literal["dlq"] | None = None
 
+    @model_validator(mode="before")
+    @classmethod
+    def _accept_listed_patterns(cls, data: object) -> object:
+        return move_listed_patterns(data, "pattern")
+
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_fields(self.pattern or "", self.include, self.exclude, self.work_queues_only)
+
     @property
     def is_top_list(self) -> bool:
-        return bool(self.top or self.pattern or self.team)
+        return bool(self.top or self.team) or not self.selection.is_everything
 
     @model_validator(mode="after")
     def _check_fields(self) -> Self:
@@ -67,6 +82,8 @@ class SeriesDocument(_Document):
             raise ValueError("A list has no `name`. Use `pattern`.")
         elif "vhost" in given and self.kind not in {Kind.QUEUE, Kind.EXCHANGE}:
             raise ValueError("Only lists of queues and exchanges can have a `vhost`.")
+        elif self.work_queues_only and self.kind is not Kind.QUEUE:
+            raise ValueError("Only lists of queues can have `work_queues_only`.")
         elif self.team and self.kind in {Kind.NODE, Kind.BROKER}:
             raise ValueError("Only lists of queues, exchanges and vhosts can have a `team`.")
         return self

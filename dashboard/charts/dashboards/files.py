@@ -68,7 +68,7 @@ def _dump_series(viewer: Viewer, series: ChartSeries | TopRanking) -> dict[str, 
         return fields | {field: getattr(series, field) for field in IDENTITY[series.kind]}
     return fields | _omit_none(
         vhost=series.vhost,
-        pattern=series.pattern or None,
+        **{name: value or None for name, value in series.selection.to_fields("pattern").items()},
         team=series.team and viewer.team_names[series.team],
         top=series.number,
         by=series.by,
@@ -151,7 +151,7 @@ def _build_chart(viewer: Viewer, panel: PanelDocument) -> ChartUrl:
             chart = chart.with_series(ChartSeries(one.metric, one.kind, broker_id, one.vhost or "", one.name or ""))
         else:
             number, team = one.top or MOST_SERIES, _find_id("team", one.team, viewer.team_names)
-            top = TopRanking(number, one.metric, one.by, one.kind, broker_id, one.vhost, one.pattern or "", team)
+            top = TopRanking(number, one.metric, one.by, one.kind, broker_id, one.vhost, one.selection, team)
             chart = chart.with_top_ranking(replace(top, lowest=one.order == "lowest", skip_dlq=one.skip == "dlq"))
     return parse_panel_chart(viewer, chart.query())
 
@@ -182,6 +182,7 @@ def _find_warnings(viewer: Viewer, panels: Mapping[str, list[Panel]]) -> Iterato
     for name, own in panels.items():
         sources = [source for panel in own for source in panel.chart.sources]
         yield from (f"{name}: {text}" for text in resolve_requested_series(viewer.rights, brokers, sources, {})[1])
-        for pattern in sorted({top.pattern for panel in own for top in panel.chart.tops}):
-            if advice := explain_pattern_mistake(pattern, "series"):
+        selections = [top.selection for panel in own for top in panel.chart.tops]
+        for pattern in sorted({pattern for one in selections for pattern in (*one.include, *one.exclude)}):
+            if advice := explain_pattern_mistake(pattern):
                 yield f"{name}: “{pattern}”: {advice}"

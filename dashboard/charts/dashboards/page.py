@@ -143,7 +143,10 @@ def _add_object_to_subtitle(chart: ChartPage) -> ChartPage:
 
 def _add_filters_to_title(viewer: Viewer, chart: ChartPage) -> ChartPage:
     """Append the lists' teams, vhosts and patterns, which distinguish panels of the same metric."""
-    filters = [(viewer.team_names[top.team] if top.team else "", top.vhost, top.pattern) for top in chart.address.tops]
+    filters = [
+        (viewer.team_names[top.team] if top.team else "", top.vhost, top.selection.summarize(f"{top.kind}s"))
+        for top in chart.address.tops
+    ]
     names = dict.fromkeys(format_display_name(name) for row in filters for name in row if name)
     return replace(chart, figure=msgspec.structs.replace(chart.figure, title=" · ".join((chart.figure.title, *names))))
 

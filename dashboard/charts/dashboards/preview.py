@@ -39,5 +39,7 @@ def _describe_panels(fields: Mapping[str, tuple[object, object]]) -> Iterator[st
 
 def _get_title(panel: PanelDocument) -> str:
     metrics = dict.fromkeys(get_chartable_metrics(one.kind)[one.metric].word for one in panel.series)
-    names = dict.fromkeys(name for one in panel.series if (name := one.name or one.pattern or one.team))
+    names = dict.fromkeys(
+        name for one in panel.series if (name := one.name or one.selection.summarize(f"{one.kind}s") or one.team)
+    )
     return panel.title or " · ".join(", ".join(part) for part in (metrics, names) if part)

@@ -12,6 +12,7 @@ from django.http import Http404
 
 from brokers import clock
 from brokers.registry.models import Broker
+from brokers.registry.selection import EVERYTHING
 from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
@@ -108,7 +109,7 @@ class Viewer:
         return replace(visible, tops=tuple(filter(self._can_see_scope, chart.tops)))
 
     def _can_see_scope(self, top: TopRanking) -> bool:
-        unfiltered = ChartUrl(tops=(replace(top, pattern="", team=None),))
+        unfiltered = ChartUrl(tops=(replace(top, selection=EVERYTHING, team=None),))
         return bool(restrict_chart_url(self.rights, unfiltered, self.now_ms).tops)
 
     def find_hidden(self, panel: Panel) -> ChartUrl:

@@ -3,7 +3,8 @@
 - `s=ready:queue:1:%2F:orders` adds one series. The parts are the metric, object type, broker ID, vhost and name. Names
   are percent-encoded.
 - `top=10:ready:mean:queue:1:%2F` adds a list, here the 10 queues with the most ready messages on average. The broker
-  can be `*`, the vhost is optional, and `:name=PATTERN`, `:team=ID`, `:order=lowest` and `:skip=dlq` can follow.
+  can be `*`, the vhost is optional, and `:name=PATTERN`, `:team=ID`, `:order=lowest` and `:skip=dlq` can follow. So
+  can `:include=A,B`, `:exclude=A,B` and `:work_queues_only=1`.
 - `compare=day` or `compare=week` overlays the same period from yesterday or last week.
 - `range=…` or `from=…&to=…` sets the time range.
 - `step=…` requests a longer interval between points, in seconds.
@@ -20,6 +21,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 from urllib.parse import quote, unquote, urlencode
 
+from brokers.registry.selection import EVERYTHING, NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.units.quantities import parse_whole_quantity
@@ -36,8 +38,9 @@ BYS: dict[By, str] = {"mean": "average", "max": "maximum", "min": "minimum", "la
 RANKED = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, Kind.NODE, Kind.BROKER)
 LONGEST_PATTERN = 255
 ALL_BROKERS = "*"
+TOO_MANY_NAMES = "A list has too many names for a URL. Use * to match many names."
 _LONGEST_PANEL = 40
-_LIST_OPTIONS = ("name=", "team=", "order=", "skip=")
+_LIST_OPTIONS = ("name=", "include=", "exclude=", "work_queues_only=", "team=", "order=", "skip=")
 _WITH_VHOST = frozenset({Kind.QUEUE, Kind.EXCHANGE})
 
 
@@ -70,7 +73,7 @@ class ChartSeries:
 
 @dataclass(frozen=True, slots=True)
 class TopRanking:
-    """A list of the objects that match a vhost, a name pattern and a team, limited to the `number` highest or lowest.
+    """A list of the objects that match a vhost, a selection and a team, limited to the `number` highest or lowest.
 
     If `broker_id` or `vhost` is None, the list covers all that the viewer can access. `team` is a team's ID.
     """
@@ -81,7 +84,7 @@ class TopRanking:
     kind: Kind
     broker_id: int | None
     vhost: str | None = None
-    pattern: str = ""
+    selection: NameSelection = EVERYTHING
     team: int | None = None
     lowest: bool = False
     skip_dlq: bool = False
@@ -91,7 +94,10 @@ class TopRanking:
         """The value of the `top` URL parameter."""
         parts = [str(self.number), self.measure, self.by, self.kind.value, str(self.broker_id or ALL_BROKERS)]
         parts += [] if self.vhost is None else [_percent_encode(self.vhost)]
-        parts += [f"name={quote(self.pattern, safe='*')}"] if self.pattern else []
+        include, exclude = self.selection.include, self.selection.exclude
+        parts += [f"{'include' if len(include) > 1 else 'name'}={_encode_patterns(include)}"] if include else []
+        parts += [f"exclude={_encode_patterns(exclude)}"] if exclude else []
+        parts += ["work_queues_only=1"] if self.selection.work_queues_only else []
         parts += [] if self.team is None else [f"team={self.team}"]
         parts += ["order=lowest"] if self.lowest else []
         parts += ["skip=dlq"] if self.skip_dlq else []
@@ -216,6 +222,8 @@ def _parse_repeated_param(texts: Sequence[str], parse: Callable[[list[str]], Par
     parts: list[Part] = []
     for text in (text.encode("utf-8", "replace").decode() for text in texts[:100]):
         try:
+            if len(text) > LONGEST and (":include=" in text or ":exclude=" in text):
+                raise ValueError(TOO_MANY_NAMES)
             if len(text) > LONGEST or "\x00" in text or "%00" in text:
                 raise ValueError("The URL contains a name that RabbitMQ does not allow.")
             part = parse(text.split(":"))
@@ -256,16 +264,29 @@ def parse_top_ranking(parts: list[str]) -> TopRanking:
         raise ValueError(f"A list must have 1 to {MOST_SERIES} series.")
     vhost = unquote(parts[5]) if len(parts) == 6 and kind in _WITH_VHOST else None
     broker_id = None if broker == ALL_BROKERS else _parse_broker_id(broker)
-    pattern = unquote(filters.get("name", ""))
-    if len(pattern) > LONGEST_PATTERN:
-        raise ValueError(f"A name pattern can have at most {LONGEST_PATTERN} characters.")
+    selection = _parse_selection(filters, kind)
     team = _parse_team_id(filters["team"], kind) if "team" in filters else None
     if filters.get("order") not in {None, "highest", "lowest"}:
         raise ValueError("A list’s order must be highest or lowest.")
     if filters.get("skip") not in {None, "dlq"}:
         raise ValueError("A list can only skip dead-letter queues. Use skip=dlq.")
     lowest, skip_dlq = filters.get("order") == "lowest", "skip" in filters and kind is Kind.QUEUE
-    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, pattern, team, lowest, skip_dlq)
+    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, selection, team, lowest, skip_dlq)
+
+
+def _encode_patterns(patterns: Sequence[str]) -> str:
+    return ",".join(quote(pattern, safe="*") for pattern in patterns)
+
+
+def _parse_selection(filters: Mapping[str, str], kind: Kind) -> NameSelection:
+    if filters.get("work_queues_only") not in {None, "1"}:
+        raise ValueError("To skip dead-letter, retry and temporary queues, use work_queues_only=1.")
+    include, exclude = (map(unquote, filters.get(name, "").split(",")) for name in ("include", "exclude"))
+    work_queues_only = "work_queues_only" in filters and kind is Kind.QUEUE
+    selection = NameSelection.from_fields(unquote(filters.get("name", "")), include, exclude, work_queues_only)
+    if any(len(pattern) > LONGEST_PATTERN for pattern in (*selection.include, *selection.exclude)):
+        raise ValueError(f"A name pattern can have at most {LONGEST_PATTERN} characters.")
+    return selection
 
 
 def _parse_team_id(text: str, kind: Kind) -> int:

@@ -1,4 +1,4 @@
-"""Selects the objects that match a chart's list by vhost, name pattern and team, and that the user may see."""
+"""Selects the objects that match a chart's list by vhost, name and team, and that the user may see."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject, build_deleted_filter, iter_objects
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Owners, load_owners
-from brokers.units.patterns import filter_names
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries, TopRanking
@@ -96,9 +95,9 @@ def find_candidates(
         mask &= catalog.get_mask(
             ("vhost", top.vhost), lambda objects: (get_vhost(top.kind, one) == top.vhost for one in objects)
         )
-    if top.pattern:
-        mask &= catalog.get_mask(("pattern", top.pattern), lambda objects: _match_pattern(objects, top.pattern))
-    elif top.kind is Kind.QUEUE:
+    if not top.selection.is_everything:
+        mask &= catalog.get_mask(top.selection, lambda objects: map(top.selection.matches, objects))
+    if not top.selection.include and top.kind is Kind.QUEUE:
         mask &= ~catalog.get_mask("own", lambda objects: (is_own_queue(one.name) for one in objects))
         if top.measure in _DEPTH_METRICS:
             mask &= ~catalog.get_mask("stream", lambda objects: (is_stream(one.detail) for one in objects))
@@ -133,11 +132,6 @@ def get_vhost(kind: Kind, known: KnownObject) -> str:
 def _is_meant_to_hold_messages(queue: KnownObject) -> bool:
     traits = get_queue_traits(queue)
     return traits.holds_dead_letters or traits.delays
-
-
-def _match_pattern(objects: list[KnownObject], pattern: str) -> Iterable[bool]:
-    matches = set(filter_names(pattern, {one.name for one in objects}))
-    return (one.name in matches for one in objects)
 
 
 def _match_team(

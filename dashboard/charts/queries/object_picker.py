@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from heapq import nsmallest
 from operator import itemgetter
 
+from brokers.registry.selection import NameSelection
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from brokers.text.formats import format_display_name
@@ -82,7 +83,7 @@ def search_objects_to_add_to_chart(
     for broker in brokers:
         vhosts = {vhost for broker_id, vhost in scopes if broker_id in {None, broker.id}}
         for kind in list_object_kinds_with_metric(measure.name):
-            everything = TopRanking(SHOWN, measure.name, "last", kind, broker.id, pattern="*")
+            everything = TopRanking(SHOWN, measure.name, "last", kind, broker.id, selection=NameSelection(("*",)))
             candidates = find_candidates(rights, broker, everything)
             if text:
                 found = list(_iter_name_matches(candidates, text))

@@ -45,14 +45,17 @@ def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
     for position, members in enumerate(chart.lists):
         top = members.top
         details = [describe_list_scope(top.kind, top.broker_id, top.vhost, chart.brokers)]
-        if top.pattern:
-            details.append(f"named {format_display_name(top.pattern)}")
+        if not top.selection.is_one_pattern:
+            details.append(top.selection.describe(f"{top.kind}s"))
+        elif top.selection.include:
+            details.append(f"named {format_display_name(top.selection.include[0])}")
         if top.team is not None:
             details.append(
                 f"owned by {next((team.name for team in teams.teams if team.pk == top.team), 'an unknown team')}"
             )
         if top.skip_dlq:
             details.append("without dead-letter queues")
+        advice = next(filter(None, map(explain_pattern_mistake, top.selection.include)), "")
         order = "Lowest" if top.lowest else "Top"
         rows.append(
             EditorRow(
@@ -60,7 +63,7 @@ def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
                 ", ".join(details),
                 build_chart_page_url(address.without_top_ranking(top)),
                 append_query_params(build_chart_page_url(address), {"list": str(position)}),
-                "" if members.match_count else f"No matches. {explain_pattern_mistake(top.pattern, 'list')}",
+                "" if members.match_count else f"No matches. {advice}",
             )
         )
     drawn = {series.source for _, series in chart.line_and_series_pairs}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import glob
 from collections.abc import Sequence
 
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.plots.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
@@ -54,7 +55,10 @@ def build_confirm_chart_url(all_facts: Sequence[VisibleBrokerState], broker_id: 
     kind = Kind.BROKER if "unconfirmed" in metrics else Kind.VHOST
     ranked = ("confirm_rate", "nack_rate", "unroutable_rate")
     return ChartUrl(
-        tops=tuple(TopRanking(3, one, "max", kind, broker_id, pattern=glob.escape(vhost)) for one in ranked)
+        tops=tuple(
+            TopRanking(3, one, "max", kind, broker_id, selection=NameSelection.from_fields(glob.escape(vhost)))
+            for one in ranked
+        )
     )
 
 

@@ -6,6 +6,7 @@ import datetime as dt
 import html
 import re
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import parse_qs
 
@@ -15,6 +16,7 @@ from django.db import connection
 from brokers import clock
 from brokers.alerts.models import Rule
 from brokers.registry.details import NodeDetail, VhostDetail
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.text.queue_links import build_queue_url
@@ -25,6 +27,7 @@ from dashboard.audit_log.models import AuditChange
 from dashboard.charts.dashboards import actions
 from dashboard.charts.dashboards.models import MAX_PANELS, Dashboard, Panel
 from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE
+from dashboard.charts.dashboards.queries import Viewer, compute_revision
 from dashboard.charts.plots.chart_url import parse_chart_url
 from dashboard.shell.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
 from dashboard.shell.live.topics import TOPICS
@@ -280,7 +283,8 @@ def test_unusual_charts_survive_export_and_apply(operator):
     team = Team.objects.create(name="Payments")
     query = (
         f"top=5:publish_rate:max:exchange:*:team={team.pk}&top=5:ready:max:vhost:1:team={team.pk}"
-        "&top=5:ready:min:queue:1::name=on:order=lowest:skip=dlq&s=publish_rate:exchange:1:mine:"
+        ":include=on,a%252Cb,c%250Ad:exclude=!x"
+        "&top=5:ready:min:queue:1::name=on:work_queues_only=1:order=lowest:skip=dlq&s=publish_rate:exchange:1:mine:"
         f"&s=ready:queue:1:007:{'x' * 300}&s=ready:queue:1:null:%20a%0Ab&step=99999999"
     )
     operator.post(f"/dashboards/add-panel?{query}", {"name": "Odd"})
@@ -323,3 +327,19 @@ def test_panel_marks_only_its_own_alerts(shop, operator):
     charts = operator.get(store(a=MINE, b=SECRET, c=f"{MINE}&{SECRET}").get_absolute_url()).context["charts"]
     assert [mark.summary for mark in charts.marks] == ["Backlog"]
     assert [card.chart_config["markIndexes"] for card in charts.cards.values()] == [(0,), (), (0,)]
+
+
+def test_limited_user_sees_and_edits_only_the_visible_patterns_of_a_list(limited):
+    whole = "top=5:ready:max:queue:*:include=orders,secret-queue:exclude=secret-other"
+    dashboard = store(limited, a=whole)
+    client = signed_in(limited)
+    page = client.get(f"/dashboards/{dashboard.key}").text
+    assert "orders" in page
+    assert "secret" not in page + str(read_live(limited, dashboard))
+    viewer = Viewer(load_rights(limited), clock.now_ms())
+    [seen] = viewer.list_panels(dashboard)
+    assert [top.selection for top in seen.chart.tops] == [NameSelection(("orders",))]
+    actor = replace(get_command_line_actor(), rights=viewer.rights)
+    actions.set_panel_chart(actor, dashboard, "a", seen.chart.with_comparison("day"), compute_revision(seen))
+    [saved] = Dashboard.objects.get().get_panels()
+    assert saved.chart.params == parse_chart_url(parse_qs(f"{whole}&compare=day")).params
