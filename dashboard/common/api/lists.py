@@ -109,6 +109,8 @@ def _register_list_endpoint(router: Router, listing: AnyListing) -> None:
         selection = listing.filter_and_sort_rows(rows, listing.query(**filters, sort=f"{falls}{sorts[query.sort]}"))
         if selection.name_error:
             raise ProblemError(422, errors={"name": selection.name_error})
+        if selection.errors:
+            raise ProblemError(422, errors=dict(selection.errors))
         lines = listing.get_row_data(rows, selection.ordered[query.page_slice])
         page = build_page(
             request, query, [serialize_list_item(listing, line) for line in lines], len(selection.ordered)

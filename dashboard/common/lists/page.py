@@ -30,6 +30,7 @@ from dashboard.common.lists.query import get_filters
 from dashboard.common.lists.selection import Selection, compute_page_number_and_count
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 
@@ -145,7 +146,18 @@ class ListPage(Generic[Q]):
 
     @property
     def _visible_field_names(self) -> set[str]:
-        return {"name", "regex", *(one.name for one in self.choices)}
+        return {"name", "regex", *SelectionForm.base_fields, *(one.name for one in self.choices)}
+
+    @property
+    def selection_form(self) -> SelectionForm | None:
+        """The fields that select queues by name, if the list has these filters."""
+        if "include" not in self.filter_names:
+            return None
+        return SelectionForm(initial={name: getattr(self.params, name) for name in SelectionForm.base_fields})
+
+    @property
+    def clear_selection_url(self) -> str:
+        return f"{self.base_url}{self.params.build_query_string(include='', exclude='', work_queues_only=False)}"
 
     @property
     def column_picker_options(self) -> tuple[Option, ...]:
@@ -242,6 +254,7 @@ class ListPage(Generic[Q]):
             self.pages,
             self.page,
             self.selection.name_error,
+            *self.selection.errors,
             self.stale,
             self.beside,
             [facts.id for facts in self.stale_brokers],

@@ -172,7 +172,10 @@ def parse_list_query(query: type[Q], data: Mapping[str, Any], columns: Iterable[
         if isinstance(usual, bool):
             parsed[name] = value.lower() in _YES
         elif spec.options is None:
-            parsed[name] = _sanitize_text(value)
+            # One extra character lets a list with a higher limit notice, and refuse, a value that was cut off.
+            parsed[name] = _sanitize_text(
+                value, spec.longest + 1 if spec.longest and spec.longest > LONGEST else LONGEST
+            )
         else:
             parsed[name] = type(usual)(value) if value in set(spec.options) else usual
     sort, choosable = last.get("sort", ""), set(columns)
@@ -224,9 +227,9 @@ def _to_strings(value: Any) -> list[str]:
     return [("1" if part is True else str(part)) for part in parts if isinstance(part, str | int)]
 
 
-def _sanitize_text(value: str) -> str:
+def _sanitize_text(value: str, longest: int = LONGEST) -> str:
     """Truncate text and replace lone surrogates, which JSON allows but UTF-8 can't encode."""
-    return value[:LONGEST].encode("utf-8", "replace").decode()
+    return value[:longest].encode("utf-8", "replace").decode()
 
 
 def _parse_positive_int(digits: str, otherwise: int) -> int:

@@ -20,11 +20,13 @@ class Selection:
     - `ordered`: the indices of the matching rows, in display order.
     - `counts`: the number of rows that match each quick filter.
     - `name_error`: an error message if the name filter was ignored because its regex is invalid.
+    - `errors`: a message for each filter whose invalid value keeps all rows from matching.
     """
 
     ordered: Indices
     counts: Mapping[str, int] = field(default_factory=dict)
     name_error: str = ""
+    errors: Mapping[str, str] = field(default_factory=dict)
 
 
 def compute_sort_order(primary: Floats, ties: Sequence[NDArray[Any]], *, descending: bool) -> Indices:

@@ -29,6 +29,9 @@ def _add_queues_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("broker", help=_BROKER)
     parser.add_argument("--vhost", help="only queues in this vhost")
     parser.add_argument("--name", metavar="TEXT", help="only queues whose name contains this text")
+    for flag, text in (("--include", "only these queues"), ("--exclude", "leave out these queues")):
+        parser.add_argument(flag, action="append", metavar="PATTERNS", help=f"{text}, such as 'orders.*,billing'")
+    parser.add_argument("--work-queues-only", action="store_true", help="skip dead-letter, retry and temporary queues")
     parser.add_argument("--dlq", action="store_true", help="only dead-letter queues")
     parser.add_argument("--backlog", action="store_true", help="only queues with ready messages")
     parser.add_argument("--no-consumers", action="store_true", help="only queues without consumers")

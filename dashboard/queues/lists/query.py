@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from brokers.registry.selection import NameSelection
 from brokers.teams.document import NO_TEAM
+from brokers.units.patterns import parse_pattern_list
 from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
 from dashboard.common.queues.state_names import State
+
+# Both lists of patterns must fit in a URL and in a live subscription.
+LONGEST_PATTERNS = 2000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -15,6 +20,15 @@ class QueuesQuery(ListQuery):
 
     name: str = declare_text_filter("Part of the queue name (case-insensitive).", "Any name", longest=LONGEST)
     regex: bool = declare_boolean_filter("Treat `name` as a case-insensitive RE2 regular expression.", part_of="name")
+    include: str = declare_text_filter(
+        "Comma-separated names or patterns. Any of them may match.", "All names", longest=LONGEST_PATTERNS
+    )
+    exclude: str = declare_text_filter(
+        "Comma-separated names or patterns to leave out.", "No exclusions", longest=LONGEST_PATTERNS
+    )
+    work_queues_only: bool = declare_boolean_filter(
+        "Skip dead-letter, retry and temporary queues.", "Include dead-letter, retry and temporary queues"
+    )
     type: str = declare_text_filter("The queue type, such as classic, quorum or stream.", "All types")
     state: str = declare_text_filter("A value of the `state` field.", "Any state", State)
     owner: str = declare_text_filter(
@@ -52,3 +66,8 @@ class QueuesQuery(ListQuery):
         ),
     )
     sort: str = "-state"
+
+    @property
+    def selection(self) -> NameSelection:
+        include, exclude = parse_pattern_list(self.include), parse_pattern_list(self.exclude)
+        return NameSelection.from_fields("", include, exclude, self.work_queues_only)

@@ -15,12 +15,13 @@ from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.states import flag_queues_in_state
 from dashboard.queues.lists.columns import COLUMNS
-from dashboard.queues.lists.query import QueuesQuery
+from dashboard.queues.lists.query import LONGEST_PATTERNS, QueuesQuery
 
 # RE2's run time is proportional to name length times pattern size, which can still be large.
 _EXPRESSION_LONGEST = 250
 _EXPRESSION_MEMORY = 1 << 20
 _EXPRESSION_SECONDS = 0.25
+_TOO_LONG = f"A list of names can have at most {LONGEST_PATTERNS:,} characters. Use * to match many names."
 
 
 class ExpressionError(Exception):
@@ -36,6 +37,9 @@ def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
             kept &= build_name_search_mask(rows.get_text_column("name"), query.name, expression=query.regex)
         except ExpressionError as refusal:
             error = str(refusal)
+    too_long = [name for name in ("include", "exclude") if len(getattr(query, name)) > LONGEST_PATTERNS]
+    if not (selection := query.selection).is_everything or too_long:
+        kept &= False if too_long else rows.build_selection_mask(selection)
     for name in ("vhost", "type"):
         value = getattr(query, name)
         if value:
@@ -51,7 +55,7 @@ def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
     for name, flags in quick.items():
         if getattr(query, name):
             kept &= flags
-    return Selection(sort_queues(rows, np.flatnonzero(kept), query), counts, error)
+    return Selection(sort_queues(rows, np.flatnonzero(kept), query), counts, error, dict.fromkeys(too_long, _TOO_LONG))
 
 
 def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
