@@ -23,6 +23,7 @@ from brokers.series.metrics import Kind
 
 # A window's history is read in this many steps.
 _HISTORY_STEPS: Final = 60
+_SHARED_READ_MS: Final = 90_000
 
 # Takes the kind, the object IDs, the metrics, the start, which is excluded, and the step. It reads up to a fixed end.
 ReadHistory = Callable[[Kind, Slots, Sequence[str], int, int], SeriesByObject]
@@ -92,23 +93,24 @@ class Aggregator:
 
     def catch_up(self, wanted: dict[Aggregate, Slots], after_ms: int, read: ReadHistory) -> None:
         """Bring the averages up to `after_ms`, at which `read` ends."""
-        behind: dict[tuple[Kind, int, int], list[Aggregate]] = {}
+        behind: dict[tuple[Kind, int, str], list[Aggregate]] = {}
         for aggregate, slots in wanted.items():
             if not aggregate.window_ms:
                 continue
-            step_ms = max(1, aggregate.window_ms // _HISTORY_STEPS)
-            start_ms = after_ms - aggregate.window_ms - step_ms
+            start_ms = after_ms - aggregate.window_ms - aggregate.window_ms // _HISTORY_STEPS
             rows = slots if aggregate.summed is None else THE_RULE
             average = self._averages.get(aggregate)
             if average is None or not start_ms <= average.at_ms <= after_ms:
                 self._averages[aggregate] = MovingAverage(aggregate.window_ms, rows, len(aggregate.inputs))
-                behind.setdefault((aggregate.kind, start_ms, step_ms), []).append(aggregate)
-                continue
-            average.set_objects(rows)
-            if average.at_ms < after_ms:
-                step_ms = max(1, (after_ms - average.at_ms) // _HISTORY_STEPS)
-                behind.setdefault((aggregate.kind, average.at_ms, step_ms), []).append(aggregate)
-        for (kind, start_ms, step_ms), group in behind.items():
+            else:
+                average.set_objects(rows)
+                start_ms = average.at_ms
+            # Reading a long time of all metrics at once would take too much memory.
+            part = aggregate.measure if after_ms - start_ms > _SHARED_READ_MS else ""
+            if start_ms < after_ms:
+                behind.setdefault((aggregate.kind, start_ms, part), []).append(aggregate)
+        for (kind, start_ms, _), group in behind.items():
+            step_ms = max(1, (after_ms - start_ms) // _HISTORY_STEPS)
             names = sorted({name for aggregate in group for name in aggregate.inputs})
             series = read(kind, merge_object_ids(wanted[aggregate] for aggregate in group), names, start_ms, step_ms)
             for aggregate in group:

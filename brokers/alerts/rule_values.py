@@ -36,6 +36,7 @@ from brokers.usual.read import get_usual_range_for_objects
 LIVE_MS = 30_000
 # A forecast is a line fitted to the last hour, recomputed every minute.
 LINE_MS, LINE_STEP_MS = HOUR_MS, 60_000
+_OBJECTS_PER_READ = 3_000
 
 
 @dataclass(slots=True)
@@ -130,7 +131,15 @@ class RuleSampleReader:
         earlier = RuleSampleReader(
             self.broker_id, after_ms, self.after_ms, is_collecting=self.is_collecting, step_ms=step_ms
         )
-        return earlier._read_metrics(kind, slots, names)
+        # Reading takes many times the memory of its result, which needs no minimums and maximums.
+        values: dict[str, list[Values]] = {name: [] for name in names}
+        is_short = self.after_ms - after_ms <= LIVE_MS
+        for part in np.array_split(slots, 1 if is_short else len(slots) // _OBJECTS_PER_READ + 1):
+            series = earlier._read_metrics(kind, part, names)
+            for name in names:
+                values[name].append(series.values[name])
+        joined = {name: np.concatenate(parts) for name, parts in values.items()}
+        return SeriesByObject(slots, series.times_ms, joined, joined, joined, step_ms)
 
     def _get_series(self, kind: Kind, slots: Slots, names: Sequence[str]) -> SeriesByObject:
         series = self._read.get(kind)

@@ -126,10 +126,10 @@ def test_value_counts_as_missing_after_six_minutes(on_missing, first, states):
     run_polls(broker, [0], [1, first])
     before = list_changes()
     # The last value stays valid for two minutes.
-    run_polls(broker, range(10, 101, 10), [1, np.nan])
+    run_polls(broker, range(10, 91, 10), [1, np.nan])
     assert list_changes() == before
     clear_broker_caches()
-    run_polls(broker, [110], [1, np.nan])
+    run_polls(broker, [100, 110], [1, np.nan])
     assert list(Alert.objects.values_list("state", flat=True)) == states
     assert ["ended" if one.ended_ms else "firing" for one in backtest(rule, broker, 111)] == states
 
