@@ -55,7 +55,7 @@ def fetch_access_state(broker: Broker) -> AccessState:
 
     Requires the administrator tag. Raises BrokerError.
     """
-    api = _get_management_api(broker)
+    api = get_management_api(broker)
     overview = api.fetch_overview()
     definitions = _fetch_resource(api, ["definitions"], _DefinitionsWithLimits)
     if not definitions.users:
@@ -73,7 +73,7 @@ def fetch_access_state(broker: Broker) -> AccessState:
 
 def fetch_records(broker: Broker) -> Records:
     """Fetch users, vhosts, permissions and limits. Requires the administrator tag. Raises BrokerError."""
-    api = _get_management_api(broker)
+    api = get_management_api(broker)
     return _fetch_vhosts_and_build_records(
         api,
         _fetch_resource(api, ["users"], tuple[UserWithLimits, ...]),
@@ -109,7 +109,7 @@ def fetch_record(client: Client, key: Key) -> Value | None:
     return build_records(users, vhosts, rows, topics, limits).get(key)
 
 
-def _get_management_api(broker: Broker) -> Management:
+def get_management_api(broker: Broker) -> Management:
     client = get_management_user_client(broker)
     return Management(client.endpoint, client=client)
 
