@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from brokers import clock
 from brokers.access.models import Plan, PlanState
@@ -12,6 +12,9 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.series.signals import definitions_read
+
+if TYPE_CHECKING:
+    from brokers.access.plans.connection_check import Closer
 
 KIND = "access.apply"
 # How long to wait for a restarting broker.
@@ -39,7 +42,7 @@ def _on_definitions_read(broker_id: int, **_: Any) -> None:
     detect_access_changes(broker_id)
 
 
-def enqueue_plan(plan: Plan, by_whom: str, allowance: Any) -> Job:
+def enqueue_plan(plan: Plan, by_whom: str, allowance: Any, *, close_connections: bool = False) -> Job:
     """Queue a background job that applies the remaining steps of an access plan.
 
     Deleting a vhost also deletes its messages, so `allowance` limits which messages may be lost.
@@ -52,17 +55,19 @@ def enqueue_plan(plan: Plan, by_whom: str, allowance: Any) -> Job:
         title=title,
         source=f"{KIND} {plan.pk}",
         broker=plan.broker,
-        params={"plan": plan.pk, "allowance": allowance},
+        params={"plan": plan.pk, "allowance": allowance, "close_connections": close_connections},
         by_whom=by_whom,
     )
     Plan.objects.filter(pk=plan.pk).update(job=job)
     return job
 
 
-def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], None]) -> None:
+def apply_plan(
+    running: RunningJob, plan: Plan, before_delete: Callable[[Key], None], close: Closer | None = None
+) -> None:
     """Apply the remaining steps of a plan.
 
-    `before_delete` is called just before a user or vhost is deleted.
+    `before_delete` is called just before a user or vhost is deleted. `close` closes the affected connections.
     """
     from brokers.access.plans import plan_runner  # noqa: PLC0415 - only workers of jobs need it
 
@@ -78,7 +83,7 @@ def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], N
     except BaseException:
         lease.release(ended_ms=clock.now_ms())
         raise
-    plan_runner.finish_plan(plan, lease, result.problem)
+    plan_runner.finish_plan(plan, lease, result.problem, close)
     running.save_progress(counts={"done": plan.steps.filter(outcome="done").count(), "total": total})
     running.detail = plan.detail
     if plan.state != PlanState.APPLIED:

@@ -50,6 +50,8 @@ class Plan(models.Model):
     applied_ms = models.BigIntegerField(null=True)
     ended_ms = models.BigIntegerField(null=True)
     detail = models.TextField(blank=True, default="", db_column="sentence")
+    # JSON of brokers.access.plans.connection_check.ConnectionCheck. Null if the plan has revoked nothing.
+    connection_check = models.JSONField(null=True)
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 

@@ -77,9 +77,14 @@ def fetch_records(broker: Broker) -> Records:
     return _fetch_vhosts_and_build_records(
         api,
         _fetch_resource(api, ["users"], tuple[UserWithLimits, ...]),
-        _fetch_resource(api, ["permissions"], tuple[PermissionRow, ...]),
+        fetch_permission_rows(api),
         _fetch_resource(api, ["topic-permissions"], tuple[TopicRow, ...]),
     )
+
+
+def fetch_permission_rows(api: Management) -> tuple[PermissionRow, ...]:
+    """Fetch every user's permissions. Requires the administrator tag. Raises BrokerError."""
+    return _fetch_resource(api, ["permissions"], tuple[PermissionRow, ...])
 
 
 def fetch_record(client: Client, key: Key) -> Value | None:
@@ -110,6 +115,7 @@ def fetch_record(client: Client, key: Key) -> Value | None:
 
 
 def get_management_api(broker: Broker) -> Management:
+    """Return the management API, signed in as the management user. Raises BrokerError."""
     client = get_management_user_client(broker)
     return Management(client.endpoint, client=client)
 

@@ -141,6 +141,11 @@ class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
     send_oct_details: Rate | list[Any] | None = None
 
     @property
+    def label(self) -> str:
+        """The connection's name, after the name that the client provided, if any."""
+        return f"{self.client_provided_name} ({self.name})" if self.client_provided_name else self.name
+
+    @property
     def client_provided_name(self) -> str:
         """The connection name that the client provided, or an empty string."""
         name = self.client_properties.get("connection_name") if isinstance(self.client_properties, dict) else None

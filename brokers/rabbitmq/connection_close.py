@@ -16,8 +16,11 @@ def close_connection(client: Client, name: str, reason: str) -> None:
     Raises NotFoundError if the connection has already ended, or another BrokerError.
     """
     url = build_api_url(client.endpoint, ["connections", name])
-    plain = " ".join(reason.encode("ascii", "replace").decode().split())
-    answer = client.request("DELETE", url, headers={"X-Reason": plain})
+    headers = {"X-Reason": " ".join(reason.encode("ascii", "replace").decode().split())}
+    answer = client.request("DELETE", url, headers=headers)
+    if answer.status == HTTPStatus.NOT_FOUND:
+        # For its first few seconds, a connection is found only without the statistics (measured on 3.10 and 4.3).
+        answer = client.request("DELETE", f"{url}?disable_stats=true", headers=headers)
     if answer.status == HTTPStatus.UNAUTHORIZED and b"access object" in answer.body:
         # RabbitMQ responds this way if the user is authenticated but not allowed to do this (measured on 4.0 and 4.3).
         answer = replace(answer, status=HTTPStatus.FORBIDDEN)

@@ -13,7 +13,7 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, LimitsInfo, NodeDetail
 from brokers.rabbitmq.decoding import MalformedError, decode_list, decode_object
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.errors import ErrorKind, NoVhostPermissionsError, ResponseError
+from brokers.rabbitmq.errors import ErrorKind, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.hosting import describe_how_to_grant_vhost_access
 from brokers.rabbitmq.http import BrokerResponse, Client, Limits, RequestStats
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
@@ -274,12 +274,19 @@ class Management:
         )
 
     def list_connection_summaries(self) -> list[ConnectionInfo]:
-        """Return all connections with only their user, client, host and start time."""
+        """Return all connections with only their user, client, host, state and start time."""
         columns = (
-            "name,vhost,user,protocol,peer_host,connected_at,user_provided_name,"
+            "name,vhost,user,state,protocol,peer_host,connected_at,user_provided_name,"
             "client_properties.connection_name,client_properties.product,client_properties.client_api"
         )
         return self._fetch_list(["connections"], ConnectionInfo, {"columns": columns})
+
+    def list_user_connections(self, user: str) -> list[ConnectionInfo]:
+        """Return the names and vhosts of a user's connections, including those that the statistics don't list yet."""
+        try:
+            return self._fetch_list(["connections", "username", user], ConnectionInfo, tag="administrator")
+        except NotFoundError:
+            return []
 
     def list_client_channels(self) -> list[ChannelInfo]:
         """Return all channels with their prefetch counts, unacked messages, and publish and delivery rates."""

@@ -1,6 +1,7 @@
 """The URL patterns of this package's pages."""
 
 from dashboard.access.views import (
+    connections,
     edits,
     everywhere,
     findings,
@@ -18,6 +19,7 @@ from dashboard.access.views import (
 urlpatterns = [
     *permissions.urlpatterns,
     *edits.urlpatterns,
+    *connections.urlpatterns,
     *everywhere.urlpatterns,
     *findings.urlpatterns,
     *lists.urlpatterns,

@@ -1,89 +1,158 @@
-"""Finds the open connections that a plan may break."""
+"""Finds the open connections that keep the access which a plan removes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Any
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
 
 import msgspec
 
 from brokers.access.plans.drafts import ConnectionsAtRisk
-from brokers.access.plans.effects import AccessEffect, find_access_losses
+from brokers.access.plans.effects import Objects, compute_access_changes_per_user
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind
-from brokers.rabbitmq import response_errors
-from brokers.rabbitmq.http import Client
+from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.permissions.expression import EVERY_NAME
+from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 
-_COLUMNS = "name,user,vhost,user_provided_name"
-_NAMED = 5
-_DELETED_USER = "The broker closes these connections when the user is deleted."
-_DELETED_VHOST = "The broker closes these connections when the vhost is deleted."
-_LOSES = "These connections lose permissions. Open channels may keep their cached permissions until they are reopened."
-_KEYS = "Topic permissions change, so some routing keys may be refused."
-_PASSWORD = "These connections stay open, but can't reconnect with the old password."  # noqa: S105
-
-
-class OpenConnection(msgspec.Struct, frozen=True):
-    name: str = ""
-    user: str = ""
-    vhost: str = ""
-    user_provided_name: Any = None
+_NAMED: Final = 5
+# A preview makes one request for each user, up to this many.
+_USERS_READ_SINGLY: Final = 20
+_DELETED_USER: Final = "RabbitMQ closes these connections when the user is deleted."
+_DELETED_VHOST: Final = "RabbitMQ closes these connections when the vhost is deleted."
+_CLEARED: Final = "Until these connections close, their consumers and publishers keep working. They can't reconnect."
+_NARROWED: Final = "Until these connections close, they can keep using the permissions that they lose."
+_KEYS: Final = "Until these connections close, they can keep using their routing keys. Existing bindings stay."
+_PASSWORD: Final = "These connections stay open, but can't reconnect with the old password."  # noqa: S105
 
 
-def fetch_open_connections(client: Client) -> list[OpenConnection]:
-    """Return all open connections. Raises BrokerError."""
-    answer = Management(client.endpoint, client=client).get(["connections"], {"columns": _COLUMNS})
-    if answer.status != 200:
-        raise response_errors.build_status_error(answer, client.endpoint, missing_tag="monitoring", root=True)
-    with response_errors.translate_decode_errors(answer, client.endpoint):
-        return msgspec.json.decode(answer.body, type=list[OpenConnection])
+class AffectedConnection(msgspec.Struct, frozen=True):
+    """An open connection that a change affects. `label` includes the name that the client provided."""
+
+    name: str
+    user: str
+    vhost: str
+    label: str
+    why: str = ""
+
+    @property
+    def is_closed_by_broker(self) -> bool:
+        return self.why in {_DELETED_USER, _DELETED_VHOST}
 
 
-def can_affect_connections(steps: Sequence[PlannedChange], effects: Iterable[AccessEffect]) -> bool:
-    """Return whether the plan removes access or changes a password, which could break a connection."""
-    return bool(find_access_losses(effects) or _find_users_given_topic_permissions(steps)) or any(
-        step.change.before is not None and (step.password or step.change.after is None) for step in steps
-    )
+def list_revoking_steps(steps: Iterable[PlannedChange]) -> list[PlannedChange]:
+    """Return the steps that may take access away from an open connection."""
+    return [step for step in steps if _may_revoke(step)]
 
 
-def _find_users_given_topic_permissions(steps: Iterable[PlannedChange]) -> set[tuple[str, str]]:
-    """Return the (user, vhost) pairs for which the plan sets topic permissions.
+def can_leave_connections_open(steps: Iterable[PlannedChange]) -> bool:
+    """Return whether the steps may revoke access without RabbitMQ closing the connections itself."""
+    return any(not step.follows and not _deletes_user_or_vhost(step) for step in list_revoking_steps(steps))
 
-    Adding a topic permission can reduce access, because a user who has none may use every routing key.
+
+def fetch_affected_connections(
+    api: Management, steps: Iterable[PlannedChange], *, exact: bool = False
+) -> list[AffectedConnection]:
+    """Return the open connections that the steps affect. Raises BrokerError.
+
+    A channel caches the permissions that it has used, and RabbitMQ doesn't report which those are. So every connection
+    of a user is affected in a vhost where the user loses anything. See `fetch_connections` for `exact`.
     """
-    return {
-        (step.key.user, step.key.vhost)
+    if not (steps := list_revoking_steps(steps)):
+        return []
+    users = {step.key.user for step in steps if step.key.user and not step.follows}
+    connections = fetch_connections(api, users, exact=exact)
+    connected = {(one.user, one.vhost) for one in connections}
+    edited = [
+        step
         for step in steps
-        if step.key.kind is RecordKind.TOPIC_PERMISSIONS and step.change.after is not None
-    }
+        if step.key.kind is RecordKind.PERMISSIONS
+        and step.change.after is not None
+        and (step.key.user, step.key.vhost) in connected
+    ]
+    return find_affected_connections(connections, steps, _fetch_narrowed_permissions(api, edited))
 
 
-def find_connections_at_risk(
-    connections: Iterable[OpenConnection], steps: Sequence[PlannedChange], effects: Iterable[AccessEffect]
-) -> tuple[ConnectionsAtRisk, ...]:
-    """Return the connections that the steps may break, grouped by user and vhost."""
-    gone = {(step.key.kind, step.key.user or step.key.vhost) for step in steps if step.change.after is None}
-    passwords = {step.key.user for step in steps if step.password}
-    losing, limited = find_access_losses(effects), _find_users_given_topic_permissions(steps)
-    by_reason: dict[tuple[str, str, str], list[str]] = {}
-    for connection in connections:
-        if (RecordKind.USER, connection.user) in gone:
-            why = _DELETED_USER
-        elif (RecordKind.VHOST, connection.vhost) in gone:
-            why = _DELETED_VHOST
-        elif (connection.user, connection.vhost) in losing:
-            why = _LOSES
-        elif (connection.user, connection.vhost) in limited:
-            why = _KEYS
-        elif connection.user in passwords:
-            why = _PASSWORD
-        else:
-            continue
-        given_name = connection.user_provided_name
-        label = f"{given_name} ({connection.name})" if isinstance(given_name, str) else connection.name
-        by_reason.setdefault((connection.user, connection.vhost, why), []).append(label)
+def fetch_connections(api: Management, users: Collection[str], *, exact: bool = False) -> list[ConnectionInfo]:
+    """Return all connections in RabbitMQ's statistics, and the newer connections of `users`. Raises BrokerError.
+
+    The statistics omit the connections of the last few seconds. Finding those takes a request for each user, which is
+    skipped for a long list of users unless `exact` is true.
+    """
+    listed = {one.name: one for one in api.list_connection_summaries()}
+    if exact or len(users) <= _USERS_READ_SINGLY:
+        current = {one.name: listed.get(one.name, one) for user in users for one in api.list_user_connections(user)}
+        listed = {name: one for name, one in listed.items() if one.user not in users} | current
+    return [one for one in listed.values() if one.state != "closed"]
+
+
+def find_affected_connections(
+    connections: Iterable[ConnectionInfo], steps: Iterable[PlannedChange], narrowed: Collection[tuple[str, str]]
+) -> list[AffectedConnection]:
+    """Match connections to revoking steps. `narrowed` has the (user, vhost) pairs whose new patterns match less."""
+    # An empty user or vhost stands for all of them.
+    reasons: dict[tuple[str, str], set[str]] = defaultdict(set)
+    for step in steps:
+        place = step.key.user, step.key.vhost
+        if _deletes_user_or_vhost(step):
+            reasons[place].add(_DELETED_USER if step.key.user else _DELETED_VHOST)
+        elif step.password:
+            reasons[place].add(_PASSWORD)
+        elif step.key.kind is RecordKind.TOPIC_PERMISSIONS:
+            reasons[place].add(_KEYS)
+        elif step.change.after is None or place in narrowed:
+            reasons[place].add(_CLEARED if step.change.after is None else _NARROWED)
+    affected = []
+    for one in connections:
+        user = one.user or ""
+        own = reasons[user, ""] | reasons["", one.vhost] | reasons[user, one.vhost]
+        if own:
+            why = min(own, key=(_DELETED_USER, _DELETED_VHOST, _CLEARED, _NARROWED, _KEYS, _PASSWORD).index)
+            affected.append(AffectedConnection(one.name, user, one.vhost, one.label, why))
+    return affected
+
+
+def group_connections(connections: Iterable[AffectedConnection]) -> tuple[ConnectionsAtRisk, ...]:
+    """Summarize connections by user and vhost."""
+    labels: dict[tuple[str, str, str], list[str]] = defaultdict(list)
+    for one in connections:
+        labels[one.user, one.vhost, one.why].append(one.label)
     return tuple(
         ConnectionsAtRisk(user, vhost, len(names), why, tuple(sorted(names)[:_NAMED]))
-        for (user, vhost, why), names in sorted(by_reason.items())
+        for (user, vhost, why), names in sorted(labels.items())
     )
+
+
+def _deletes_user_or_vhost(step: PlannedChange) -> bool:
+    return step.key.kind in {RecordKind.USER, RecordKind.VHOST} and step.change.after is None
+
+
+def _may_revoke(step: PlannedChange) -> bool:
+    kind, before, after = step.key.kind, step.change.before, step.change.after
+    if kind is RecordKind.TOPIC_PERMISSIONS:
+        # Without topic permissions, every routing key is allowed.
+        before, after = (value or {"write": ".*", "read": ".*"} for value in (before, after))
+    elif kind is not RecordKind.PERMISSIONS:
+        return before is not None and (step.password or _deletes_user_or_vhost(step))
+    if before is None or after is None:
+        return before is not None
+    return any(old and after[name] != old and after[name] not in EVERY_NAME for name, old in before.items())
+
+
+def _fetch_narrowed_permissions(api: Management, steps: Sequence[PlannedChange]) -> set[tuple[str, str]]:
+    """Return the (user, vhost) pairs that lose a permission on a current object, even an exclusive queue."""
+    if not steps:
+        return set()
+    overview = api.fetch_overview()
+    access = build_access_index(Definitions(), overview.rabbitmq_version or "", overview.erlang_version or "")
+    objects: dict[str, Objects] = {
+        vhost: [
+            *(("queue", queue.name) for queue in api.list_queue_definitions(vhost)),
+            *(("exchange", exchange.name) for exchange in api.list_exchanges(vhost) if exchange.name),
+        ]
+        for vhost in {step.key.vhost for step in steps}
+    }
+    effects = compute_access_changes_per_user(steps, access, objects)
+    return {(effect.user, effect.vhost) for effect in effects if effect.losses or effect.undecided}

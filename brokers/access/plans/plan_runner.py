@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
+import msgspec
 from django.db.models import Q
 
 from brokers import clock, leases
 from brokers.access import history
 from brokers.access.models import OUTDATED, AccessChange, Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.calls import execute_step, generate_password
+from brokers.access.plans.connection_check import Closer, check_connections
 from brokers.access.plans.drafts import hash_contents_of_vhosts_to_delete
 from brokers.access.plans.plan_storage import (
     fetch_current_plan_fingerprint,
@@ -184,8 +186,11 @@ def run_plan(
     )
 
 
-def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
-    """Verify the changes on the broker, save the plan's final state, and release the lease."""
+def finish_plan(plan: Plan, lease: Lease, problem: str = "", close: Closer | None = None) -> None:
+    """Verify the changes and the affected connections, save the plan's final state, and release the lease.
+
+    With `close`, those connections are closed first.
+    """
     if not lease.renew():
         # Another process has taken over the plan and will finish it.
         plan.refresh_from_db()
@@ -209,7 +214,9 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
         else f"{format_count_with_noun(total, 'change')} applied."
     )
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
-    lease.release(state=state, detail=f"{detail} {problem}".strip(), ended_ms=clock.now_ms())
+    check = check_connections(plan, close, lease.renew)
+    detail = " ".join(filter(None, (detail, problem, check and check.summary)))
+    lease.release(state=state, detail=detail, connection_check=msgspec.to_builtins(check), ended_ms=clock.now_ms())
     plan.refresh_from_db()
     plan_finished.send(Plan, plan=plan)
 

@@ -12,7 +12,7 @@ from django.db import transaction
 from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanStep
-from brokers.access.plans.connections import can_affect_connections, fetch_open_connections, find_connections_at_risk
+from brokers.access.plans.connections import fetch_affected_connections, group_connections
 from brokers.access.plans.drafts import PlanDraft, PlanPreview, build_plan_draft, compute_plan_fingerprint
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
@@ -21,9 +21,8 @@ from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
 from brokers.access.queue_facts import load_queue_facts
 from brokers.access.records import Change
-from brokers.access.state import fetch_access_state
+from brokers.access.state import fetch_access_state, get_management_api
 from brokers.rabbitmq.errors import BrokerError
-from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker, BrokerObject
 
 _OBJECTS = ("queue", "exchange")
@@ -131,12 +130,8 @@ def _build_step_rows(plan: Plan, steps: Iterable[PlannedChange]) -> list[PlanSte
 
 def _add_affected_connections_to_preview(broker: Broker, drawn: PlanDraft) -> PlanPreview:
     preview = drawn.preview
-    if not can_affect_connections(drawn.steps, preview.effects):
-        return preview
     try:
-        connections = fetch_open_connections(get_management_user_client(broker))
+        connections = fetch_affected_connections(get_management_api(broker), drawn.steps)
     except BrokerError as error:
         return msgspec.structs.replace(preview, unseen=f"{error.detail} {error.remedy}".strip())
-    return msgspec.structs.replace(
-        preview, connections=find_connections_at_risk(connections, drawn.steps, preview.effects)
-    )
+    return msgspec.structs.replace(preview, connections=group_connections(connections))

@@ -16,6 +16,7 @@ from brokers.access.analysis.fixes import (
     get_finding_key,
 )
 from brokers.access.analysis.index import PermissionIndex
+from brokers.access.live import REVOKED_ACCESS, fetch_live_access
 from brokers.access.queue_findings import OVERREACH_CODES
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.nul_characters import replace_nul_characters
@@ -26,6 +27,7 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 
 _TITLES = {
     "administrators": "Many administrators",
+    "connections_unknown": "Connections were not checked",
     "everything": "User has full permissions",
     "glob": "Wildcard in a permission",
     "guest": "Default user exists",
@@ -36,6 +38,7 @@ _TITLES = {
     "other_exchanges": "User can delete other applications’ exchanges",
     "other_queues": "User has access to other queues",
     "reverted": "Access change was reverted",
+    "revoked_access": "Revoked user is still connected",
     "shared_account": "User is shared by several applications",
     "topic_mistyped": "Mistyped topic permission",
     "topic_slash": "Slash in a topic permission",
@@ -57,9 +60,12 @@ def find_permission_problems(context: Context) -> Result:
     broker = context.broker
     index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
     findings = merge_usage_findings(index, compute_all_security_findings(index))
+    findings = fetch_live_access(broker, index.access).add_findings(findings)
     # Only so many problems are stored, and one per user and vhost must not crowd out the others.
     findings.sort(key=lambda finding: finding.code in OVERREACH_CODES)
-    urls = {name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "accept")}
+    urls = {
+        name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "close", "accept")
+    }
     return Result([_build_finding(index, finding, urls) for finding in findings])
 
 
@@ -69,6 +75,8 @@ def _build_finding(index: PermissionIndex, finding: AccessFinding, urls: dict[st
     links = [(get_edit_label(finding, edit), f"{urls['edit']}?{edit}")] if edit else []
     if suggestion := build_query_string_for_suggestion(finding):
         links.append(("Suggest permissions…", f"{urls['suggestion']}?{suggestion}"))
+    if finding.code == REVOKED_ACCESS:
+        links.append(("Close connections…", f"{urls['close']}?{urlencode({'user': user, 'vhost': vhost})}"))
     links.append(("Accept risk…", f"{urls['accept']}?{urlencode(dict(zip(KEY, identity, strict=True)))}"))
     return Finding(
         code=build_problem_code_for_permission_issue(identity),

@@ -1,27 +1,36 @@
 """Counts the messages that deleting RabbitMQ users or vhosts would destroy, and requires confirmation.
 
-Deleting a vhost deletes all its queues. Deleting a user closes the user's connections, which deletes their temporary
-queues.
+Deleting a vhost deletes all its queues. Deleting a user closes the user's connections, and a plan can close others.
+Closing a connection deletes its temporary queues.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from django.db.models import QuerySet
 
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanStep, StepOutcome
+from brokers.access.plans.connection_check import CloseResult
+from brokers.access.plans.connections import AffectedConnection, fetch_affected_connections, group_connections
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
 from brokers.access.plans.warnings import list_new_administrators
 from brokers.access.records import Key, RecordKind
+from brokers.access.state import get_management_api
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
 from brokers.severity import Severity
+from brokers.units.plurals import format_count_with_noun
 from dashboard.access.actions.changes import audit_applied_steps
+from dashboard.access.actions.connections import close_connections, count_queues_lost
+from dashboard.accounts.audit import ActionSource, Actor
+from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.rights import NOBODY, load_rights
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
@@ -46,18 +55,21 @@ def get_name_required_to_confirm(plan: Plan) -> str:
     return plan.broker.name if deleted or locks_out else ""
 
 
-def preview_plan(plan: Plan, *, patient: bool = False) -> Preview:
-    """Count the messages that the plan's remaining steps would delete. Raises BrokerError."""
+def fetch_connections_to_close(plan: Plan) -> list[AffectedConnection]:
+    """Return the connections that applying a plan with *Close connections* would close now. Raises BrokerError."""
+    steps = map(load_planned_change, plan.steps.all())
+    affected = fetch_affected_connections(get_management_api(plan.broker), steps)
+    return [one for one in affected if not one.is_closed_by_broker]
+
+
+def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, patient: bool = False) -> Preview:
+    """Count the messages that the plan's remaining steps, and closing `closing`, would delete. Raises BrokerError."""
     deletions = _list_deletion_steps(plan).exclude(outcome=StepOutcome.DONE).order_by("number")
     # A vhost's queue may also be an exclusive queue of a deleted user. The vhost's count includes its consumers.
     keys = sorted((load_planned_change(row).key for row in deletions), key=lambda key: key.kind is RecordKind.VHOST)
-    losses = tuple(
-        {
-            loss.key: loss
-            for key in keys
-            for loss in _count_messages_lost_by_deletion(plan.broker, key, patient=patient)
-        }.values()
-    )
+    deleted = (loss for key in keys for loss in _count_messages_lost_by_deletion(plan.broker, key, patient=patient))
+    closed = count_queues_lost(plan.broker, closing, patient=patient) if closing else ()
+    losses = tuple({loss.key: loss for loss in (*closed, *deleted)}.values())
     # The UI also requires confirmation before a user becomes an administrator. API clients don't have to confirm that.
     promoted = list_new_administrators(map(load_planned_change, plan.steps.filter(kind=RecordKind.USER)))
     typed = get_name_required_to_confirm(plan) or next(iter(promoted), "")
@@ -68,6 +80,10 @@ def preview_plan(plan: Plan, *, patient: bool = False) -> Preview:
         f"Apply plan {plan.pk}",
         losses,
         typed=typed,
+        notes=tuple(
+            f"Closes {format_count_with_noun(one.count, 'connection')} of {one.user} in vhost {one.vhost}."
+            for one in group_connections(closing)
+        ),
         undo="Undo does not restore queues or messages." if losses else "",
         always=bool(typed),
     )
@@ -95,21 +111,45 @@ def run(running: RunningJob) -> None:
     plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
     # Jobs of earlier versions have no allowance.
     allowance = Allowance.from_json(running.params.get("allowance", {"unlimited": True}))
+    saved_spare = allowance.spare
 
-    def check_message_loss_before_delete(key: Key) -> None:
-        spare = allowance.spare
-        refuse_if_message_loss_exceeds_limit(plan.broker, allowance, key)
-        if allowance.spare != spare:
-            # Save the reduced allowance, so that a worker that resumes after a crash can't use it twice.
+    def save_allowance() -> None:
+        # Save the reduced allowance, so that a worker that resumes after a crash can't use it twice.
+        nonlocal saved_spare
+        if allowance.spare != saved_spare:
+            saved_spare = allowance.spare
             with running.transaction():
                 params = {**running.params, "allowance": allowance.as_json()}
                 Job.objects.filter(pk=running.job.pk).update(params=params)
 
+    def check_message_loss_before_delete(key: Key) -> None:
+        refuse_if_message_loss_exceeds_limit(plan.broker, allowance, key)
+        save_allowance()
+
+    def close(connections: Sequence[AffectedConnection], renew_lease: Callable[[], object]) -> CloseResult:
+        def before_each() -> None:
+            renew_lease()
+            save_allowance()
+            running.save_progress()
+
+        return close_connections(
+            _load_job_actor(running.job), plan.broker, allowance, f"plan {plan.pk}", connections, before_each
+        )
+
     try:
-        jobs.apply_plan(running, plan, check_message_loss_before_delete)
+        closer = close if running.params.get("close_connections") else None
+        jobs.apply_plan(running, plan, check_message_loss_before_delete, closer)
     finally:
         if running.job.audit_id is not None:
             audit_applied_steps(running.job.audit_id, plan)
+
+
+def _load_job_actor(job: Job) -> Actor:
+    """Return the member who started a job, with the permissions that the member has now."""
+    entry = AuditEntry.objects.filter(pk=job.audit_id or 0).select_related("user").first()
+    if entry is None or entry.user is None:
+        return Actor(NOBODY, ActionSource.PAGE, job.by_whom)
+    return Actor(load_rights(entry.user), ActionSource(entry.via), entry.who, entry.address)
 
 
 def _list_deletion_steps(plan: Plan) -> QuerySet[PlanStep]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -14,6 +14,7 @@ from brokers import clock
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
+from brokers.access.plans.connections import AffectedConnection
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import create_access_plan
@@ -21,15 +22,20 @@ from brokers.access.plans.rollback import create_undo_plan as plan_undo
 from brokers.access.records import Key
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from dashboard.access.actions import connections
 from dashboard.access.actions.changes import audit_applied_steps, summarize_plan_for_audit_log
-from dashboard.access.actions.confirmation import preview_plan, refuse_if_message_loss_exceeds_limit
+from dashboard.access.actions.confirmation import (
+    fetch_connections_to_close,
+    preview_plan,
+    refuse_if_message_loss_exceeds_limit,
+)
 from dashboard.access.queries import permission_cache
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
-from dashboard.common.confirmations.preview import Preview
+from dashboard.common.confirmations.preview import Loss, Preview
 
 # Plans that need more API calls than this continue in a background job.
 AT_ONCE: Final = 25
@@ -68,11 +74,19 @@ def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
         return create_access_plan(broker, edits, actor.who)
 
 
-def preview_message_loss(actor: Actor, plan: Plan) -> Preview:
+def preview_message_loss(actor: Actor, plan: Plan, *, close_connections: bool = False) -> Preview:
     """Count the messages that applying a plan would delete. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
     with _convert_broker_and_plan_errors():
-        return preview_plan(plan)
+        closing = fetch_connections_to_close(plan) if close_connections else ()
+        return preview_plan(plan, closing, patient=close_connections)
+
+
+def preview_queues_lost_by_closing(actor: Actor, plan: Plan, closing: Sequence[AffectedConnection]) -> tuple[Loss, ...]:
+    """List the queues that closing would delete, without waiting. Raises RefusedError (403) and ActionRefusedError."""
+    require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
+    with _convert_broker_and_plan_errors():
+        return connections.count_queues_lost(plan.broker, closing, patient=False)
 
 
 def find_user_whose_password_will_change(plan: Plan) -> str:
@@ -88,11 +102,13 @@ def apply_plan(
     *,
     in_background: bool = True,
     password: str = "",
+    close_connections: bool = False,
 ) -> AppliedPlan:
     """Apply planned changes to a broker's users and permissions, or resume a plan that stopped partway.
 
     A plan with many steps continues in a background job, unless `in_background` is False. Pass `password` to choose the
     new password instead of generating one. This is allowed only if the plan sets exactly one user's password.
+    With `close_connections`, the connections that the changes affect are closed afterward.
 
     Raises RefusedError (403) and ConfirmationRequiredError. Raises ActionRefusedError if the plan is out of date or the
     broker returns an error.
@@ -111,12 +127,15 @@ def apply_plan(
         ) as done:
             with _convert_broker_and_plan_errors():
                 allowance = Allowance(unlimited=True)
+                closing = fetch_connections_to_close(plan) if close_connections else ()
                 if consent.requires_message_count:
-                    allowance = require_confirmation(actor, preview_plan(plan, patient=True), consent)
+                    allowance = require_confirmation(actor, preview_plan(plan, closing, patient=True), consent)
                 done.add_details(**allowance.to_audit_log_details())
+                if close_connections:
+                    done.add_details(close_connections=True)
                 lease = plan_runner.claim_plan(plan, actor.who)
             calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
-            long = in_background and calls.count() > AT_ONCE
+            long = in_background and calls.count() + len(closing) > AT_ONCE
             try:
                 # Passwords can be shown only in this response, so password steps never run in a job.
                 result = plan_runner.run_plan(
@@ -134,12 +153,13 @@ def apply_plan(
             applied.passwords = result.passwords
             if long and not result.problem:
                 with transaction.atomic():
-                    job = jobs.enqueue_plan(plan, actor.who, allowance.as_json())
+                    job = jobs.enqueue_plan(plan, actor.who, allowance.as_json(), close_connections=close_connections)
                     lease.release()
                     done.hand_over_to_background_job(job)
                 plan.refresh_from_db()
             else:
-                plan_runner.finish_plan(plan, lease, result.problem)
+                close = partial(connections.close_connections, actor, plan.broker, allowance, f"plan {plan.pk}")
+                plan_runner.finish_plan(plan, lease, result.problem, close if close_connections else None)
                 done.detail = plan.detail
                 if plan.state != PlanState.APPLIED:
                     raise _StoppedError(plan.detail)

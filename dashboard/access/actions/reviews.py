@@ -15,6 +15,7 @@ from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.live import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError
@@ -138,10 +139,9 @@ def close_review(actor: Actor, review: Review) -> None:
     ):
         lifecycle.refresh_review(review)
         index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
-        findings, backends = (
-            merge_usage_findings(index, compute_all_security_findings(index)),
-            list_external_auth_backends(broker.pk),
-        )
+        findings = merge_usage_findings(index, compute_all_security_findings(index))
+        findings = fetch_live_access(broker, index.access).add_findings(findings)
+        backends = list_external_auth_backends(broker.pk)
 
         def freeze(closed: Review) -> str:
             closed.members = encode_current_members(closed)

@@ -14,7 +14,7 @@ from brokers import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.access.queries.findings import filter_findings, split_open_and_accepted_findings
-from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.permission_check import decide_access_with_external_auth, run_permission_check
 from dashboard.access.queries.visible_permissions import (
     PermissionsUnavailableError,
@@ -96,6 +96,7 @@ class WhoItem(Schema):
     name: str = Field(description="For a token, the name of its owner.")
     token: str | None = Field(None, description="The token's name.")
     certain: bool = Field(description="False if access depends on something that Warren can't check.")
+    live: bool = Field(default=False, description="True if the access comes from an open connection, not a permission.")
     why: str
 
 
@@ -105,7 +106,10 @@ class WhoAnswer(Schema):
     at: Moment = Field(description="When the permissions were read.")
     allowed: list[WhoItem]
     can_grant_themselves: list[str] = Field(description="Other RabbitMQ users with the administrator tag.")
-    complete: bool = Field(description="False if you can't list members, or the broker has an external auth backend.")
+    complete: bool = Field(
+        description="False if you can't list members, the broker has an external auth backend, or its connections "
+        "couldn't be read."
+    )
     note: str
 
 
@@ -128,7 +132,7 @@ class FindingItem(Schema):
     permission: str | None = Field(description="configure, write or read.")
     expression: str | None = Field(description="The current pattern on the broker.")
     fix: str | None = Field(description="The suggested replacement.")
-    names: list[str] = Field(description="The affected users or vhosts. Empty unless you can see all vhosts.")
+    names: list[str] = Field(description="The affected users, vhosts or queues. Empty unless you can see all vhosts.")
 
 
 @router.post(
@@ -148,11 +152,14 @@ def check_permissions(request: HttpRequest, broker_id: int, body: QuestionsGiven
     for number, question in enumerate(body.questions):
         fields: dict[str, Any] = question.model_dump(exclude_none=True, by_alias=True)
         try:
-            answer = decide_access_with_external_auth(
-                index.access, parse_access_question(fields), access.external, sees_all_vhosts=index.has_all_vhosts
-            )
+            parsed = parse_access_question(fields)
         except QuestionError as error:
             raise ProblemError(422, errors={f"questions.{number}": str(error)}) from error
+        answer = decide_access_with_external_auth(
+            index.access, parsed, access.external, sees_all_vhosts=index.has_all_vhosts
+        )
+        if not answer.allowed:
+            answer = access.live.annotate(parsed, answer)
         answers.append(AnswerItem(allowed=answer.allowed, why=" ".join(answer.why)))
     return Answers(at=format_timestamp(access.at_ms) or "", answers=answers)
 
@@ -178,7 +185,12 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
         raise ProblemError(404, "This vhost doesn’t exist, or you don’t have access to it.")
     allowed = [
         WhoItem(
-            type="rabbitmq_user", name=one.user.name, token=None, certain=one.sure, why=unescape(strip_tags(one.why))
+            type="rabbitmq_user",
+            name=one.user.name,
+            token=None,
+            certain=one.sure,
+            live=one.is_live,
+            why=unescape(strip_tags(one.why)),
         )
         for one in result.people or ()
     ]
@@ -190,8 +202,8 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
         at=format_timestamp(access.at_ms) or "",
         allowed=allowed,
         can_grant_themselves=[user.name for user in result.administrators],
-        complete=access.sees_members and not access.external,
-        note=f"{result.warren.note} {result.note}".strip(),
+        complete=access.sees_members and not access.external and not result.unchecked,
+        note=" ".join(filter(None, (result.warren.note, result.note, result.unchecked))),
     )
 
 
@@ -208,7 +220,7 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     vhosts.
     """
     access = _load_permissions_visible_to_user(request, broker_id)
-    every = wait_for_findings(access.index, _LONGEST_S)
+    every = wait_for_all_findings(access, _LONGEST_S)
     if every is None:
         raise ProblemError(503, "The findings for this broker are still being computed. Try again in a minute.")
     unaccepted, _ = split_open_and_accepted_findings(access.broker, every, clock.now())

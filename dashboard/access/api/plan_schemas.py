@@ -8,6 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.access.models import Plan, PlanState
+from brokers.access.plans.connection_check import ConnectionCheck, load_connection_check
 from brokers.access.plans.edits import OPERATIONS
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
@@ -57,6 +58,11 @@ class Confirmation(Confirmable):
     confirm: Text = Field(
         "", description="The value of the plan's `confirm` field. Required unless that field is null."
     )
+    close_connections: bool = Field(
+        default=False,
+        description="Also close the affected connections, which otherwise keep their old access. This deletes their "
+        "exclusive and auto-delete queues, which a dry run lists.",
+    )
 
 
 class ChangeItem(Schema):
@@ -104,6 +110,23 @@ class ConnectionsItem(Schema):
     names: list[str]
 
 
+class OpenConnectionItem(Schema):
+    """A connection that keeps the access which a plan removed."""
+
+    name: str
+    user: str
+    vhost: str
+
+
+class ConnectionCheckItem(Schema):
+    """The affected connections right after a plan ran."""
+
+    at: Moment
+    closed: int = Field(description="The number of connections that Warren closed.")
+    still_open: list[OpenConnectionItem] | None = Field(description="Null if Warren couldn't list the connections.")
+    error: str | None = Field(description="Why connections couldn't be listed or closed.")
+
+
 class WarningItem(Schema):
     """A warning to review before applying the plan."""
 
@@ -136,6 +159,7 @@ class PlanItem(Schema):
     effects: list[EffectItem] = Field(description=f"By user and vhost; at most {MOST_EFFECTS:,}.")
     connections: list[ConnectionsItem]
     connections_unknown: str | None = Field(description="Why the connections are unknown.")
+    connection_check: ConnectionCheckItem | None = Field(description="Null until the plan has revoked something.")
     warnings: list[WarningItem]
     notification_warnings: list[str] = Field(
         description="Why you might not learn of a refusal after applying the plan."
@@ -196,6 +220,7 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
             for clients in preview.connections
         ],
         connections_unknown=preview.unseen or None,
+        connection_check=_serialize_connection_check(check) if (check := load_connection_check(plan)) else None,
         warnings=[
             WarningItem(
                 code=warning.code,
@@ -207,6 +232,16 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
         notification_warnings=list(check_refusal_watch(plan, member or plan.made_by).warnings),
         solved=list(preview.solved),
         passwords=passwords or None,
+    )
+
+
+def _serialize_connection_check(check: ConnectionCheck) -> ConnectionCheckItem:
+    still_open = [OpenConnectionItem(name=one.name, user=one.user, vhost=one.vhost) for one in check.still_open or ()]
+    return ConnectionCheckItem(
+        at=format_timestamp(check.at_ms) or "",
+        closed=check.closed,
+        still_open=None if check.still_open is None else still_open,
+        error=check.error or None,
     )
 
 

@@ -74,6 +74,8 @@ def apply_access_plan(
     A long plan continues in the background. Poll the plan until its state is no longer `applying`. If the plan
     generates passwords, they appear only in this response.
 
+    Open connections keep their old access unless you send `close_connections`. `connection_check` lists those that do.
+
     With `dry_run`, nothing is applied, and the response shows how many messages the plan would delete.
 
     Returns 409 if the broker changed after the plan was created, or if the plan needs confirmation and `confirm` is
@@ -82,15 +84,12 @@ def apply_access_plan(
     plan = _get_plan_or_404(request, broker_id, plan_id, Role.ADMINISTRATOR)
     user, body = get_api_actor(request), body or Confirmation(confirm="")
     if body.dry_run:
-        return build_json_response(
-            Previewed(preview=PreviewOut.from_preview(user, acting.preview_message_loss(user, plan))).model_dump(
-                mode="json"
-            )
-        )
+        preview = acting.preview_message_loss(user, plan, close_connections=body.close_connections)
+        return build_json_response(Previewed(preview=PreviewOut.from_preview(user, preview)).model_dump(mode="json"))
     name = get_name_required_to_confirm(plan)
     if name and body.confirm.strip() != name.strip():
         raise ProblemError(409, f"This change requires confirmation. Send {name} as `confirm`. Nothing changed.")
-    applied = acting.apply_plan(user, plan, body.to_consent())
+    applied = acting.apply_plan(user, plan, body.to_consent(), close_connections=body.close_connections)
     # Bypass Ninja's serialization, which would try the other response schema and write the passwords to a debug log.
     return build_json_response(serialize_plan(applied.plan, applied.passwords).model_dump(mode="json"))
 

@@ -95,7 +95,7 @@ class AllBrokersAccessResult:
 
     - `unread`: the brokers that couldn't be checked, each with the reason.
     - `objects`: the number of vhosts in which the queue or exchange was found.
-    - `note`: a warning if Warren's members are hidden from the viewer.
+    - `note`: a warning if Warren's members are hidden from the viewer, or connections couldn't be read.
     """
 
     read: tuple[VisibleAccess, ...]
@@ -154,11 +154,11 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
             for line in _list_user_permissions(visible, user)
             if not only or line.vhost in {"", only}
         )
-        return AllBrokersAccessResult(tuple(read), tuple(unread), lines)
+        return AllBrokersAccessResult(tuple(read), tuple(unread), lines, note=_describe_unread_connections(read))
     places = [
         (visible, vhost)
         for visible in read
-        for vhost in find_vhosts_containing_named_objects(visible.index, {_get_object_kind(operation): name})
+        for vhost in _find_vhosts_with_object(visible, _get_object_kind(operation), name)
     ]
     places = [(visible, vhost) for visible, vhost in places if only in {"", vhost}]
     lines = tuple(
@@ -176,6 +176,7 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
             )
         )
     note = MEMBERS_HIDDEN if places and not user and not rights.is_global_admin else ""
+    note = f"{note} {_describe_unread_connections(visible for visible, _ in places)}".strip()
     similar = () if places else tuple(_suggest_similar_names(read, user, operation, name, only))
     return AllBrokersAccessResult(tuple(read), tuple(unread), lines, objects=len(places), similar=similar, note=note)
 
@@ -208,12 +209,26 @@ def generate_csv_rows(answer: AllBrokersAccessResult) -> Iterator[Sequence[str]]
         yield (*[""] * 7, answer.note, "note")
 
 
+def _find_vhosts_with_object(visible: VisibleAccess, kind: str, name: str) -> list[str]:
+    defined = find_vhosts_containing_named_objects(visible.index, {kind: name})
+    # The definitions omit temporary queues.
+    consumed = (one.vhost for one in visible.live.clients.values() if kind == "queue" and name in one.queues)
+    return list(dict.fromkeys((*defined, *consumed)))
+
+
+def _describe_unread_connections(read: Iterable[VisibleAccess]) -> str:
+    return " ".join(dict.fromkeys(f"{one.broker.name}: {one.live.note}" for one in read if one.live.note))
+
+
 def _list_user_permissions(visible: VisibleAccess, user: str) -> Iterator[AccessResultRow]:
     index, url = visible.index, reverse("pages:access_user", args=[visible.broker.pk])
     for line in build_user_permission_table(index, user, url).lines:
         row = index.permissions_by_user[user][line.vhost]
         yield AccessResultRow(visible.broker, line.vhost, line.user, expressions=line.expressions, row=row)
     account = index.access.users.get(user)
+    for client in visible.live.list_clients(user):
+        may, why = "undecidable" if client.is_external else "yes", render_quoted_text_as_code(client.summary)
+        yield AccessResultRow(visible.broker, client.vhost, account or User(user), may, why)
     if account is not None and "administrator" in account.tag_list:
         why = render_quoted_text_as_code("An administrator can grant itself any permission in any vhost.")
         yield AccessResultRow(visible.broker, "", account, "gives", why)
@@ -224,7 +239,8 @@ def _check_who_can_perform_operation(
 ) -> Iterator[AccessResultRow]:
     access = visible.index.access
     question = _build_question(user, vhost, operation, name)
-    people = [person for person in list_allowed_users(visible.index, question) if user in {"", person.user.name}]
+    allowed = list_allowed_users(visible.index, visible.live, question)
+    people = [person for person in allowed if user in {"", person.user.name}]
     for person in people:
         yield AccessResultRow(visible.broker, vhost, person.user, "yes" if person.sure else "undecidable", person.why)
     able = [admin for admin in list_admins_who_can_self_grant(visible.index, question) if user in {"", admin.name}]

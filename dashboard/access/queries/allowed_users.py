@@ -9,6 +9,7 @@ import msgspec
 from django.utils.safestring import SafeString
 
 from brokers.access.analysis.index import PermissionIndex, natural_sort_key
+from brokers.access.live import LiveAccess
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.model import PermissionRow, User
 from brokers.rabbitmq.permissions.question import Question
@@ -20,25 +21,29 @@ from dashboard.access.queries.routing_keys import check_routing_key_restriction
 class AllowedUser:
     """A RabbitMQ user who may perform an operation, and why.
 
-    `sure` is false if Warren can't tell for certain that the broker would allow it.
+    `sure` is false if Warren can't tell for certain that the broker would allow it. `is_live` is true if only an open
+    connection has the access.
     """
 
     user: User
     why: SafeString
     sure: bool
+    is_live: bool = False
 
 
-def list_allowed_users(index: PermissionIndex, question: Question) -> tuple[AllowedUser, ...]:
-    """Return every user who may perform the operation in `question`."""
+def list_allowed_users(index: PermissionIndex, live: LiveAccess, question: Question) -> tuple[AllowedUser, ...]:
+    """Return every user who may perform the operation in `question`, or still can on an open connection."""
     access, allowed = index.access, []
-    for name in sorted(index.by_vhost.get(question.vhost, {}), key=natural_sort_key):
+    for name in sorted(
+        {*index.by_vhost.get(question.vhost, {}), *live.list_users(question.vhost)}, key=natural_sort_key
+    ):
         for_user = msgspec.structs.replace(question, user=name)
         answer = check_routing_key_restriction(index, for_user) or decide_access(access, for_user)
+        connected = live.decide(for_user) if answer.allowed is False else None
+        answer = connected or answer
         if answer.allowed is not False:
-            user = access.users.get(name) or User(name)
-            allowed.append(
-                AllowedUser(user, render_quoted_text_as_code(" ".join(answer.why)), sure=answer.allowed is True)
-            )
+            user, why = access.users.get(name) or User(name), render_quoted_text_as_code(" ".join(answer.why))
+            allowed.append(AllowedUser(user, why, sure=answer.allowed is True, is_live=connected is not None))
     return tuple(allowed)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
 from dashboard.access.queries.findings import WHY
-from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAccess
+from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAccess, OperationAccess
 from dashboard.access.queries.through_warren import AllowedPrincipal, WarrenAccess
 from dashboard.access.queries.user_in_vhost import PermittedObjects
 from dashboard.access.queries.visible_permissions import VisibleAccess
@@ -53,12 +53,14 @@ def build_permissions_table(
     return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), generate_rows()
 
 
-def build_object_access_table(vhost: str, kind: str, name: str, who: ObjectAccess, warren: WarrenAccess) -> Table:
-    """Return a table of each user's access to a queue or exchange, with the reasons."""
+def build_object_access_table(
+    vhost: str, kind: str, name: str, who: ObjectAccess, warren: WarrenAccess, note: str
+) -> Table:
+    """Return a table of each user's access to a queue or exchange, with the reasons. A `note` gets its own row."""
     names = [heading.lower().replace(" ", "_") for heading in who.headings]
     headings = [heading for name in names for heading in (name, f"{name}_why")]
     rows = [
-        [person.user.name, *(text for answer in person.may for text in (answer.mark, answer.why)), "rabbitmq_user"]
+        [person.user.name, *(text for answer in person.may for text in _build_user_cells(answer)), "rabbitmq_user"]
         for person in who.people
     ]
     rows += [
@@ -67,7 +69,14 @@ def build_object_access_table(vhost: str, kind: str, name: str, who: ObjectAcces
     ]
     if warren.principals is None:
         rows.append(["", *["open", warren.note] * len(names), "note"])
+    if note:
+        rows.append(["", *["open", note] * len(names), "note"])
     return ("vhost", kind, "user", *headings, "type"), ([vhost, name, *row] for row in rows)
+
+
+def _build_user_cells(answer: OperationAccess) -> tuple[str, str]:
+    # A filter for "yes" must find a revoked user that is still consuming.
+    return "yes" if answer.mark == "live" else answer.mark, answer.why
 
 
 def _build_cells(principal: AllowedPrincipal, labels: Collection[str]) -> tuple[str, str]:

@@ -27,6 +27,7 @@ from dashboard.access.queries.markup import render_quoted_text_as_code
 
 WHY: Final[Mapping[str, str]] = {
     "administrators": "Administrators can read and delete everything. Remove the tag from users who rarely need it.",
+    "connections_unknown": "Until Warren can list connections and consumers, it answers from permissions alone.",
     "everything": "A bug or a leaked password can destroy any message. Allow only the names that the user needs.",
     "glob": "Permissions are regular expressions, so “*” repeats the previous character. For any text, use “.*”.",
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
@@ -40,6 +41,7 @@ WHY: Final[Mapping[str, str]] = {
     ),
     "other_queues": "Configure allows deleting a queue, and read allows purging it. Limit both to the user's queues.",
     "reverted": "Operators, Terraform and definitions files overwrite what they manage. Change the source first.",
+    "revoked_access": "RabbitMQ doesn't recheck a running client. Close its connections to end its access.",
     "shared_account": (
         "Give each application its own user, so that you can narrow its permissions and rotate its password separately."
     ),
@@ -58,6 +60,7 @@ WHY: Final[Mapping[str, str]] = {
 }
 TITLES: Final[Mapping[str, str]] = {
     "administrators": "Many administrators",
+    "connections_unknown": "Connections not checked",
     "everything": "Full permissions",
     "glob": "Wildcards",
     "guest": "Default user",
@@ -68,6 +71,7 @@ TITLES: Final[Mapping[str, str]] = {
     "other_exchanges": "Access to other exchanges",
     "other_queues": "Access to other queues",
     "reverted": "Reverted changes",
+    "revoked_access": "Revoked but connected",
     "shared_account": "Shared users",
     "topic_mistyped": "Mistyped topic patterns",
     "topic_slash": "Slashes in topics",

@@ -15,6 +15,7 @@ from brokers.access.analysis.index import PermissionIndex
 from brokers.access.queue_findings import drop_covered_findings
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.queries.findings import split_open_and_accepted_findings
+from dashboard.access.queries.visible_permissions import VisibleAccess
 
 
 class _Findings(NamedTuple):
@@ -29,6 +30,12 @@ _lock = threading.Lock()
 # Usage changes even if permissions don't. Usage findings are cached for 100 times their compute time, up to 5 min.
 _with_usage: weakref.WeakKeyDictionary[PermissionIndex, tuple[float, _Findings]] = weakref.WeakKeyDictionary()
 _QUICK_S, _LONGEST_S = 0.05, 300.0
+
+
+def wait_for_all_findings(access: VisibleAccess, patience_s: float) -> Sequence[AccessFinding] | None:
+    """Return the result of `wait_for_findings`, and the findings about open connections."""
+    findings = wait_for_findings(access.index, patience_s)
+    return None if findings is None else access.live.add_findings(findings)
 
 
 def wait_for_findings(index: PermissionIndex, patience_s: float) -> Sequence[AccessFinding] | None:

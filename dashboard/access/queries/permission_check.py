@@ -127,6 +127,8 @@ class PermissionCheckResult:
     - `warren`: who can perform the operation through Warren, if the form named no user.
     - `absent`: a warning if the queue or exchange doesn't exist.
     - `vhosts`: the vhosts to choose from, if several contain the queue or exchange.
+    - `live`: what the named user can still do on its open connections.
+    - `unchecked`: a warning if the open connections couldn't be read.
     """
 
     question: Question | None
@@ -139,6 +141,8 @@ class PermissionCheckResult:
     warren: WarrenAccess | None = None
     absent: SafeString | None = None
     vhosts: tuple[str, ...] = ()
+    live: SafeString | None = None
+    unchecked: str = ""
 
     @property
     def allowed_user_count(self) -> int:
@@ -213,18 +217,21 @@ def run_permission_check(visible: VisibleAccess, params: Mapping[str, str]) -> P
         return PermissionCheckResult(None, problem=str(error))
     if question.user:
         reply = _check_single_user(visible, question)
+        if reply.verdict is not CheckOutcome.YES and (live := visible.live.decide(question)):
+            reply = replace(reply, live=render_quoted_text_as_code(" ".join(live.why)))
     elif question.vhost not in access.vhosts:
         return PermissionCheckResult(None, problem=f"There is no vhost {question.vhost!r}.")
     else:
         able = list_admins_who_can_self_grant(visible.index, question)
         reply = PermissionCheckResult(
             question,
-            people=list_allowed_users(visible.index, question),
+            people=list_allowed_users(visible.index, visible.live, question),
             administrators=able,
             warren=check_access_through_warren(visible, {question.operation.rpartition(".")[2]: question}),
             note=_describe_external_backends(visible),
         )
-    return replace(reply, absent=_describe_missing_object(visible, question))
+    unchecked = "" if reply.verdict is CheckOutcome.YES else visible.live.note
+    return replace(reply, unchecked=unchecked, absent=_describe_missing_object(visible, question))
 
 
 def decide_access_with_external_auth(

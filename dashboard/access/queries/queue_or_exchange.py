@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from brokers.access.analysis.index import PermissionIndex, natural_sort_key
 from brokers.access.analysis.levels import MatchLevel, classify_permission_regex
+from brokers.access.live import LiveAccess
 from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, User
@@ -49,7 +50,8 @@ WARREN_ACTIONS: Final[Mapping[str, Sequence[Mapping[str, str]]]] = {
 class OperationAccess:
     """Whether a user may perform an operation, and why.
 
-    `mark` is "yes", "no", "some" (allowed only for certain routing keys) or "open" (can't be determined).
+    `mark` is "yes", "no", "some" (allowed only for certain routing keys), "live" (refused, but still happening on an
+    open connection) or "open" (can't be determined).
     """
 
     mark: str
@@ -78,13 +80,14 @@ class ObjectAccess:
     administrators: Sequence[User] = ()
 
 
-def compute_user_access_to_object(index: PermissionIndex, vhost: str, kind: str, name: str) -> ObjectAccess:
+def compute_user_access_to_object(
+    index: PermissionIndex, live: LiveAccess, vhost: str, kind: str, name: str
+) -> ObjectAccess:
     """Return each user's access to a queue or exchange, whether or not the object exists."""
-    people = []
-    users = sorted(index.by_vhost.get(vhost, {}), key=natural_sort_key)
-    for user in users:
+    people, users = [], index.by_vhost.get(vhost, {})
+    for user in sorted({*users, *live.list_users(vhost)}, key=natural_sort_key):
         may = [
-            _decide_access_for_operation(index, {"user": user, "vhost": vhost, kind: name, **fields})
+            _decide_with_open_connections(index, live, {"user": user, "vhost": vhost, kind: name, **fields})
             for _, fields in _HEADINGS[kind]
         ]
         if any(answer.mark != "no" for answer in may):
@@ -92,7 +95,7 @@ def compute_user_access_to_object(index: PermissionIndex, vhost: str, kind: str,
     listed = {person.user.name for person in people}
     others = (account for account in index.access.users.values() if account.name not in listed)
     able = [account for account in others if "administrator" in account.tag_list]
-    return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
+    return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users.keys() - listed), able)
 
 
 def compute_warren_access_to_object(visible: VisibleAccess, vhost: str, kind: str, name: str) -> WarrenAccess:
@@ -110,6 +113,19 @@ def _decide_for_management_user(index: PermissionIndex, question: Question) -> b
     if question.operation == _BINDS and (question.user, question.vhost) in index.access.rows:
         return _check_read_permission_on_exchange(index, question.user, question.vhost, question.exchange).allowed
     return decide_for_any_routing_key(index, question)
+
+
+def _decide_with_open_connections(
+    index: PermissionIndex, live: LiveAccess, fields: Mapping[str, Any]
+) -> OperationAccess:
+    question = Question(**fields)
+    if (question.user, question.vhost) in index.access.rows:
+        permitted = _decide_access_for_operation(index, fields)
+    else:
+        permitted = OperationAccess("no", f"{question.user} has no permissions in vhost {question.vhost}.")
+    if permitted.mark != "no" or (connected := live.decide(question)) is None:
+        return permitted
+    return OperationAccess("live" if connected.allowed else "open", " ".join(connected.why))
 
 
 def _decide_access_for_operation(index: PermissionIndex, fields: Mapping[str, Any]) -> OperationAccess:

@@ -4,29 +4,48 @@ from __future__ import annotations
 
 import datetime as dt
 from dataclasses import dataclass
+from functools import cached_property
 
 from brokers.access.analysis.index import PermissionIndex, restrict_to_vhosts
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.live import LiveAccess
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from dashboard.access.queries.live_cache import get_cached_live_access
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from dashboard.accounts.guards import RefusedError, describe_missing_role
-from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class VisibleAccess:
     """The part of a broker's permissions that one member may see.
 
-    `external` lists the enabled external auth backends. `sees_members` is whether the member may list Warren's
-    members and tokens.
+    `external` lists the enabled external auth backends. `rights` are the member's own permissions in Warren.
     """
 
     broker: Broker
     index: PermissionIndex
     at_ms: int
-    external: tuple[str, ...] = ()
-    sees_members: bool = False
+    external: tuple[str, ...]
+    rights: Rights
+
+    @property
+    def sees_members(self) -> bool:
+        """Whether the member may list Warren's members and tokens."""
+        return self.rights.is_global_admin
+
+    @cached_property
+    def live(self) -> LiveAccess:
+        """The open connections that permissions don't explain. The first use may query the broker."""
+        live = get_cached_live_access(self.broker, self.index.part_of or self.index)
+        return live if self.index.has_all_vhosts else live.restrict_to_vhosts(self.index.access.vhosts)
+
+    @property
+    def closable_vhosts(self) -> set[str]:
+        """The vhosts with such connections in which the member may close connections."""
+        vhosts = {client.vhost for client in self.live.clients.values()}
+        return {vhost for vhost in vhosts if self.rights.has_permission(Permission.CLOSE, self.broker.pk, vhost)}
 
     @property
     def visible_vhosts(self) -> frozenset[str] | None:
@@ -79,4 +98,4 @@ def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
         if sees_all_vhosts
         else restrict_to_vhosts(cached.value, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
     )
-    return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights.is_global_admin)
+    return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights)

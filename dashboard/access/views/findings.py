@@ -14,6 +14,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.fixes import get_finding_key
+from brokers.access.live import REVOKED_ACCESS
 from dashboard.access.actions import accepted_risks
 from dashboard.access.forms.checks import AcceptRiskForm
 from dashboard.access.queries.csv_export import build_findings_table
@@ -24,7 +25,7 @@ from dashboard.access.queries.findings import (
     find_similar_findings,
     split_open_and_accepted_findings,
 )
-from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.markup import render_quoted_text_as_code
 from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.access.views.permissions import build_csv_download, build_tab_context, get_access_or_error_page
@@ -47,7 +48,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
     if isinstance(access, HttpResponse):
         return access
     is_export = request.GET.get("format") == "csv"
-    findings = wait_for_findings(access.index, _LONGEST_S if is_export else _PATIENCE_S)
+    findings = wait_for_all_findings(access, _LONGEST_S if is_export else _PATIENCE_S)
     if findings is None:
         return render(request, "access/findings.html", build_tab_context(request, access, None))
     filters = request.GET.dict()
@@ -73,7 +74,7 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     entered = request.POST if request.method == "POST" else request.GET
     key = tuple(entered.get(name, "") for name in KEY)
     unaccepted, _ = split_open_and_accepted_findings(
-        access.broker, wait_for_findings(access.index, _LONGEST_S) or (), clock.now()
+        access.broker, wait_for_all_findings(access, _LONGEST_S) or (), clock.now()
     )
     finding = next((finding for finding in unaccepted if get_finding_key(finding) == key), None)
     if finding is None:
@@ -117,9 +118,12 @@ def build_findings_context(
 
     The list of findings is empty while they are still being computed.
     """
-    findings = wait_for_findings(access.index, _PATIENCE_S / 10)
+    findings = wait_for_all_findings(access, _PATIENCE_S / 10)
     unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or (), clock.now())
     concerning = [finding for finding in filter_findings_by_vhost(unaccepted, vhost) if user in {"", finding.user}]
+    if user:
+        # The user's page lists its open connections separately.
+        concerning = [finding for finding in concerning if finding.code != REVOKED_ACCESS]
     return {
         "broker": access.broker,
         "seen": access,

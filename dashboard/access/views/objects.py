@@ -27,7 +27,8 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if isinstance(access, HttpResponse):
         return access
     name = request.GET.get("name", "")
-    user = access.index.access.users.get(name)
+    clients = access.live.list_clients(name)
+    user = access.index.access.users.get(name) or (User(name) if clients else None)
     if user is None:
         raise Http404(f"User {name} does not exist on {access.broker.name}, or you don't have permission to view it.")
     if "vhost" in request.GET:
@@ -38,6 +39,8 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return build_csv_download(access, build_permissions_table(access, rows.values(), topics), "user")
     context = {
         "user": user,
+        "clients": clients,
+        "is_listed": name in access.index.access.users,
         "reach": build_user_permission_table(access.index, name, request.path),
         "granted_vhosts": access.index.permissions_by_user.get(name, {}),
         "activity": get_user_activity(access.broker, name, access.visible_vhosts),

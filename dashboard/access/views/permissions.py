@@ -17,7 +17,7 @@ from dashboard.access.forms.checks import AccessCheckForm
 from dashboard.access.queries.csv_export import Table, build_permissions_table, generate_access_csv
 from dashboard.access.queries.edits.history import count_changes_made_outside_warren
 from dashboard.access.queries.findings import filter_findings_by_vhost, split_open_and_accepted_findings
-from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.matrix import build_permission_matrix, filter_permission_rows
 from dashboard.access.queries.name_suggestions import suggest_names
 from dashboard.access.queries.permission_check import run_permission_check
@@ -79,7 +79,7 @@ def get_security_findings_if_ready(access: VisibleAccess, vhost: str) -> Sequenc
 
     An empty `vhost` means all vhosts.
     """
-    findings = wait_for_findings(access.index, _PATIENCE_S)
+    findings = wait_for_all_findings(access, _PATIENCE_S)
     return (
         None
         if findings is None

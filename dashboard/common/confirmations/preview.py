@@ -130,12 +130,12 @@ class Preview:
 
         Queues with an unknown message count come first, followed by those with the most messages.
         """
-        return _sort_by_message_count(self.losses)[:_LISTED]
+        return sort_by_message_count(self.losses)[:_LISTED]
 
     @property
     def unlisted_losses(self) -> list[Loss]:
         """The affected queues that don't fit in the list on the confirmation page."""
-        return _sort_by_message_count(self.losses)[_LISTED:]
+        return sort_by_message_count(self.losses)[_LISTED:]
 
     def compute_digest(self) -> str:
         """Return a hash that identifies the requested action.
@@ -146,5 +146,5 @@ class Preview:
         return hashlib.sha256(json.dumps([self.kind, brokers, self.request], sort_keys=True).encode()).hexdigest()
 
 
-def _sort_by_message_count(losses: Iterable[Loss]) -> list[Loss]:
+def sort_by_message_count(losses: Iterable[Loss]) -> list[Loss]:
     return sorted(losses, key=lambda loss: (loss.messages is not None, -(loss.messages or 0), -(loss.consumers or 0)))

@@ -11,8 +11,10 @@ from dashboard.integrations.cli.access_io import (
     ERROR_STATUS,
     FINDING_FIELDS,
     QuestionReader,
+    describe_closing,
     format_decision,
     format_finding,
+    get_apply_status,
     reaches_severity,
     read_plan_file,
     read_question,
@@ -62,14 +64,19 @@ def _apply_edits(client: Client, path: str, options: Namespace) -> int:
     plan_path = f"{path}/plans/{plan['id']}"
     for warning in plan["warnings"]:
         print_to_stderr(f"{warning['severity'].capitalize()}: {warning['says']}")
-    if (preview := client.post(f"{plan_path}/apply", {"dry_run": True})["preview"])["losses"]:
+    # An older Warren rejects the field.
+    closing = {"close_connections": True} if options.close_connections else {}
+    preview = client.post(f"{plan_path}/apply", {"dry_run": True, **closing})["preview"]
+    for line in describe_closing(preview["notes"], preview["losses"]) if closing else ():
+        print_to_stderr(line)
+    if preview["losses"]:
         print_to_stderr(preview["summary"])
     if options.dry_run:
         print_json(plan)
         return 0
     # As on Warren's machine, the file itself counts as the confirmation.
     consent = {"confirm": plan["confirm"] or "", "expected_messages": options.expected_messages}
-    plan = client.post(f"{plan_path}/apply", consent)
+    plan = client.post(f"{plan_path}/apply", consent | closing)
     passwords, statuses = plan["passwords"], client.poll_job_status(plan_path)
     try:
         while plan["state"] == "applying":
@@ -78,4 +85,4 @@ def _apply_edits(client: Client, path: str, options: Namespace) -> int:
         # Warren returns new passwords only once, so print them even if waiting fails.
         print_json(plan | {"passwords": passwords})
     print_to_stderr(plan["sentence"])
-    return int(plan["state"] != "applied")
+    return get_apply_status(plan, close_connections=options.close_connections)

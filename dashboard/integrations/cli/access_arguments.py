@@ -54,10 +54,15 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     edit.add_argument("plan", metavar="PLAN.json", help="a file of edits (see docs/access.md)")
     edit.add_argument("--dry-run", action="store_true", help="only show what would change")
     edit.add_argument(
+        "--close-connections",
+        action="store_true",
+        help="also close the affected connections, and exit with 1 if one stays open",
+    )
+    edit.add_argument(
         "--expected-messages",
         type=build_int_type(),
         metavar="N",
-        help="change nothing if the vhosts to delete hold more than N messages, or an unknown number",
+        help="change nothing if the queues to delete hold more than N messages, or an unknown number",
     )
 
 

@@ -84,3 +84,16 @@ def format_finding(finding: Mapping[str, Any], *, as_json: bool) -> str:
 
 def reaches_severity(severities: Iterable[str], limit: str | None) -> bool:
     return limit is not None and any(SEVERITIES.index(one) >= SEVERITIES.index(limit) for one in severities)
+
+
+def describe_closing(notes: Iterable[str], losses: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the lines that list the connections to close, and the queues that are deleted."""
+    yield from notes
+    for loss in losses:
+        yield f"Deletes {loss['kind']} {loss['name']} in vhost {loss['vhost']}. {loss['detail']}"
+
+
+def get_apply_status(plan: Mapping[str, Any], *, close_connections: bool) -> int:
+    """Return the exit status for an applied plan, given as the API returns it."""
+    check = plan.get("connection_check") if close_connections else None
+    return int(plan["state"] != "applied" or (check is not None and check["still_open"] != []))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from brokers.access.analysis.index import PermissionIndex
 from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.file_findings import check_definitions_file
 from brokers.access.files.read import LARGEST, PermissionFile, read_permission_file
-from brokers.access.models import PlanState
+from brokers.access.live import LiveAccess, fetch_live_access
 from brokers.access.plans.edits import Edit, EditError, parse_edits
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.rabbitmq.errors import BrokerError
@@ -34,8 +35,10 @@ from dashboard.integrations.cli.access_io import (
     ERROR_STATUS,
     FINDING_FIELDS,
     QuestionReader,
+    describe_closing,
     format_decision,
     format_finding,
+    get_apply_status,
     reaches_severity,
     read_plan_file,
     read_question,
@@ -57,6 +60,8 @@ class Command(SharedCommand):
     understood = False
     # The broker's external authorization backends.
     external: tuple[str, ...] = ()
+    # The open connections that the broker's permissions don't explain.
+    live = LiveAccess()
 
     def run_from_argv(self, argv: list[str]) -> None:
         """Run the command, and exit with status 3 if the arguments are invalid.
@@ -93,9 +98,9 @@ class Command(SharedCommand):
             if file
             else _fetch_access(options["broker"])
         )
-        self.external = (
-            list_external_auth_backends(get_broker_by_name(options["broker"]).pk) if options["broker"] else ()
-        )
+        if options["broker"]:
+            broker = get_broker_by_name(options["broker"])
+            self.external, self.live = list_external_auth_backends(broker.pk), fetch_live_access(broker, access)
         if options["verb"] == "ask":
             self._check_permissions_from_stdin(access)
         elif options["verb"] == "findings":
@@ -116,23 +121,28 @@ class Command(SharedCommand):
             _read_permission_edits(options["plan"]),
             get_command_line_actor(),
         )
+        closes = options["close_connections"]
         try:
             plan = plan_edits(actor, broker, edits)
             for warning in load_plan_preview(plan).warnings:
                 self.write_note_to_stderr(f"{warning.severity.capitalize()}: {warning.says}")
             passwords: dict[str, str] = {}
-            if (counted_now := preview_message_loss(actor, plan)).losses:
+            counted_now = preview_message_loss(actor, plan, close_connections=closes)
+            for line in describe_closing(counted_now.notes, map(asdict, counted_now.losses)) if closes else ():
+                self.write_note_to_stderr(line)
+            if counted_now.losses:
                 self.write_note_to_stderr(counted_now.summary)
             if not options["dry_run"]:
                 # On the command line, the file itself counts as the confirmation.
                 consent = Consent(expected_messages=options["expected_messages"], unchecked=True)
-                applied = apply_plan(actor, plan, consent, in_background=False)
+                applied = apply_plan(actor, plan, consent, in_background=False, close_connections=closes)
                 plan, passwords = applied.plan, applied.passwords
                 self.write_note_to_stderr(plan.detail)
         except (ActionRefusedError, EditError) as error:
             raise CommandError(str(error)) from error
-        self.stdout.write(serialize_plan(plan, passwords).model_dump_json(indent=2))
-        if not options["dry_run"] and plan.state != PlanState.APPLIED:
+        result = serialize_plan(plan, passwords)
+        self.stdout.write(result.model_dump_json(indent=2))
+        if not options["dry_run"] and get_apply_status(result.model_dump(), close_connections=closes):
             raise SystemExit(1)
 
     def _check_permissions_from_stdin(self, access: AccessIndex) -> None:
@@ -143,14 +153,15 @@ class Command(SharedCommand):
             raise SystemExit(ERROR_STATUS)
 
     def _print_decision(self, access: AccessIndex, fields: dict[str, Any]) -> bool | None:
-        answer = decide_access_with_external_auth(access, parse_access_question(fields), self.external)
+        question = parse_access_question(fields)
+        answer = self.live.annotate(question, decide_access_with_external_auth(access, question, self.external))
         self.stdout.write(format_decision(fields, allowed=answer.allowed, why=" ".join(answer.why)))
         return answer.allowed
 
     def _list_open_findings(self, access: AccessIndex, broker: str | None) -> list[AccessFinding]:
         """Return the findings that have not been accepted as risks."""
         index = PermissionIndex(access, broker=get_broker_by_name(broker) if broker else None)
-        findings = merge_usage_findings(index, compute_all_security_findings(index))
+        findings = self.live.add_findings(merge_usage_findings(index, compute_all_security_findings(index)))
         if not broker:
             return findings
         still, accepted = split_open_and_accepted_findings(get_broker_by_name(broker), findings, clock.now())

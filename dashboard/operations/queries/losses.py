@@ -170,34 +170,65 @@ def _count_messages_lost_by_disconnect(counter: QueueCounter, vhost: str, connec
     RabbitMQ deletes an exclusive or auto-delete queue when the last connection that uses it closes.
     """
     temporary = [
-        queue
-        for queue in counter.get_queues(vhost).values()
-        if (queue.get("exclusive") or queue.get("auto_delete")) and queue.get("messages") != 0
+        queue for queue in counter.get_queues(vhost).values() if _is_temporary(queue) and queue.get("messages") != 0
     ]
     for queue in temporary:
-        counter.wait_until(partial(_can_find_queue_connections, counter, queue))
-        users = _find_queue_connections(counter, queue)
-        if users and users <= connections:
-            kind = "exclusive queue is deleted with its connection"
-            kind = kind if queue.get("exclusive") else "auto-delete queue is deleted with its last consumer"
-            yield _count_messages_lost_by_deletion(counter, queue, f"This {kind}.")
+        counter.wait_until(partial(_can_find_queue_connections, counter, queue, connections))
+        if _find_queue_connections(counter, queue, connections):
+            yield _count_messages_lost_with_connection(counter, queue)
 
 
-def _can_find_queue_connections(counter: QueueCounter, queue: Record) -> bool:
-    return _find_queue_connections(counter, queue) is not None
+def find_queues_lost_by_disconnect(
+    counter: QueueCounter, vhost: str, connections: set[str]
+) -> Iterator[tuple[Loss, set[str]]]:
+    """Yield each queue, even an empty one, that closing these connections may delete, and the connections that keep it.
+
+    A queue whose connections RabbitMQ hasn't reported yet is included, with all of `connections`.
+    """
+    temporary = [queue for queue in counter.get_queues(vhost).values() if _is_temporary(queue)]
+    for listed in temporary:
+        counter.wait_until(partial(_can_find_queue_connections, counter, listed, connections))
+        # The queue may have grown or disappeared during the wait.
+        if (queue := counter.get_queues(vhost).get(listed["name"])) is None:
+            continue
+        holders = _find_queue_connections(counter, queue, connections)
+        if holders is None:
+            cause = "This temporary queue may be deleted: RabbitMQ hasn't reported its connection yet."
+            yield _count_messages_lost_by_deletion(counter, queue, cause), connections
+        elif holders:
+            yield _count_messages_lost_with_connection(counter, queue), holders
 
 
-def _find_queue_connections(counter: QueueCounter, queue: Record) -> set[str] | None:
-    """Return the names of the connections that use an exclusive or auto-delete queue.
+def _is_temporary(queue: Record) -> bool:
+    return bool(queue.get("exclusive") or queue.get("auto_delete"))
 
-    Return None if RabbitMQ hasn't reported all of the connections yet.
+
+def _count_messages_lost_with_connection(counter: QueueCounter, queue: Record) -> Loss:
+    kind = "exclusive queue is deleted with its connection"
+    kind = kind if queue.get("exclusive") else "auto-delete queue is deleted with its last consumer"
+    return _count_messages_lost_by_deletion(counter, queue, f"This {kind}.")
+
+
+def _can_find_queue_connections(counter: QueueCounter, queue: Record, closing: set[str]) -> bool:
+    is_gone = queue["name"] not in counter.get_queues(queue["vhost"])
+    return is_gone or _find_queue_connections(counter, queue, closing) is not None
+
+
+def _find_queue_connections(counter: QueueCounter, queue: Record, closing: set[str]) -> set[str] | None:
+    """Return the connections that keep an exclusive or auto-delete queue, if all of them are in `closing`.
+
+    The result is empty if the queue survives, and None if RabbitMQ hasn't reported all of its connections yet.
     """
     vhost, name = queue["vhost"], queue["name"]
-    if queue.get("exclusive"):
-        owner = counter.get_queue_owner_connection(vhost, name)
-        return {owner} if owner else None
     listed = counter.get_consumer_connections(vhost).get(name, [])
-    if "" in listed or len(listed) < (counter.count_messages(queue, with_unacked=False).consumers or 0):
+    if set(listed) - closing - {""}:
+        return set()
+    if queue.get("exclusive"):
+        # Only the owner can consume, which saves a request for most of these queues.
+        owner = next(filter(None, listed), "") or counter.get_queue_owner_connection(vhost, name)
+        return {owner} & closing if owner else None
+    consumers = counter.count_messages(queue, with_unacked=False).consumers
+    if "" in listed or len(listed) < (1 if consumers is None else consumers):
         return None
     return set(listed)
 

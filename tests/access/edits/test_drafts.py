@@ -10,12 +10,13 @@ import pytest
 from pytest_django import DjangoAssertNumQueries
 
 from brokers.access.plans import plan_storage
-from brokers.access.plans.connections import OpenConnection, can_affect_connections, find_connections_at_risk
+from brokers.access.plans.connections import find_affected_connections, list_revoking_steps
 from brokers.access.plans.drafts import PlanDraft, build_plan_draft, compute_plan_fingerprint
 from brokers.access.plans.edits import EditError, parse_edits
 from brokers.access.plans.goal import compute_target_state
 from brokers.access.records import Key, RecordKind, UserWithLimits, VhostWithMetadata, build_records
 from brokers.access.state import AccessState
+from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
@@ -86,11 +87,10 @@ def test_warrens_own_password_must_be_changed_separately() -> None:
 def test_changing_a_topic_permission_lists_the_affected_connections() -> None:
     edit = {"operation": "set_topic_permissions", "user": "app", "vhost": "a", "exchange": "amq.topic"}
     steps = build_draft({**edit, "write": "^eu", "read": ""}).steps
-    assert can_affect_connections(steps, ())
-    (found,) = find_connections_at_risk(
-        [OpenConnection("one", "app", "a"), OpenConnection("two", "app", "b")], steps, ()
-    )
-    assert (found.vhost, found.count, "routing keys" in found.why) == ("a", 1, True)
+    connections = [ConnectionInfo(name="one", user="app", vhost="a"), ConnectionInfo(name="two", user="app", vhost="b")]
+    (found,) = find_affected_connections(connections, list_revoking_steps(steps), ())
+    assert (found.name, "routing keys" in found.why) == ("one", True)
+    assert not list_revoking_steps(build_draft({**edit, "write": ".*", "read": ".*"}).steps)
 
 
 def test_topic_permissions_require_an_exchange() -> None:

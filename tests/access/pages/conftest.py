@@ -52,6 +52,7 @@ def cluster() -> Iterator[SimulatedCluster]:
     """A fake broker that serves the definitions."""
     with simulated_cluster() as found:
         found.refuses["/api/definitions"] = (200, definitions())
+        found.refuses["/api/connections"] = (200, [])
         yield found
 
 

@@ -177,7 +177,7 @@ def test_pages_render_while_the_permission_audit_is_running(
     operator: Client, shop: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("permissions", "findings"):
-        monkeypatch.setattr(f"dashboard.access.views.{module}.wait_for_findings", lambda _index, _patience: None)
+        monkeypatch.setattr(f"dashboard.access.views.{module}.wait_for_all_findings", lambda _access, _patience: None)
     assert "6 users, 3 vhosts." in words(page(operator, shop))
     assert "Checking 7 permission entries" in words(page(operator, shop, "/findings"))
     assert "Still checking for findings." in words(page(operator, shop, "/user", name="shipping"))

@@ -8,7 +8,7 @@ from django.http import Http404
 
 from brokers.access.auth_backends import list_external_auth_backends
 from brokers.reviews.models import Review
-from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.reviews.report import Report, build_report, decode_stored_report
 from dashboard.access.queries.reviews.report_members import NOT_RECORDED, encode_current_members
 from dashboard.access.queries.visible_permissions import PermissionsUnavailableError, load_visible_permissions
@@ -28,11 +28,11 @@ def read_report(rights: Rights, review: Review) -> Report:
     if review.is_closed:
         return decode_stored_report(review)
     try:
-        index = load_visible_permissions(rights, review.broker).index
+        access = load_visible_permissions(rights, review.broker)
     except PermissionsUnavailableError:
-        index = None  # The draft shows the findings as unknown.
-    findings = wait_for_findings(index, _PATIENCE_S) if index else None
-    return build_report(review, index, findings, list_external_auth_backends(review.broker_id))
+        # The draft shows the findings as unknown.
+        return build_report(review, None, None, list_external_auth_backends(review.broker_id))
+    return build_report(review, access.index, wait_for_all_findings(access, _PATIENCE_S), access.external)
 
 
 def export_review_members(rights: Rights, review: Review) -> str:

@@ -17,6 +17,7 @@ from brokers import clock
 from brokers.access.analysis.fixes import get_finding_vhosts
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.history import get_record_key
+from brokers.access.live import CONNECTIONS_UNKNOWN, REVOKED_ACCESS
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.plans.regressions import find_clients_broken_by_steps, find_recent_steps_that_reduced_access
 from brokers.access.queue_facts import load_queue_facts
@@ -159,12 +160,16 @@ def build_report(
         abilities = {
             name: VhostAbilities(index, name, non_durable.get(name, ())) for name in {row.vhost for row in rows}
         }
+    connected = {(one.user, one.vhost): (one.says,) for one in findings or () if one.code == REVOKED_ACCESS}
     entries = [
         ReportEntry(
             *(entry.user, entry.vhost, entry.snapshot, entry.decision, entry.patterns, entry.comment),
             *(entry.decided_by, entry.decided_ms, entry.applied_by, entry.applied_ms, entry.plan_id),
             final=entry.effective_permissions,
-            abilities=abilities[entry.vhost].describe(entry.user, entry.effective_permissions) if abilities else None,
+            abilities=abilities[entry.vhost].describe(entry.user, entry.effective_permissions)
+            + connected.get((entry.user, entry.vhost), ())
+            if abilities
+            else None,
             has_little_evidence=_was_applied_on_little_evidence(entry),
         )
         for entry in rows
@@ -259,6 +264,8 @@ def _was_applied_on_little_evidence(entry: Entry) -> bool:
 
 def _is_finding_in_review_scope(finding: AccessFinding, vhost: str, users: set[str]) -> bool:
     vhosts = get_finding_vhosts(finding)
+    if finding.code == CONNECTIONS_UNKNOWN:
+        return True
     return not vhost or (vhost in vhosts if vhosts else bool(users & {finding.user, *finding.names}))
 
 

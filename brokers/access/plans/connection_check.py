@@ -1,0 +1,107 @@
+"""Checks, after a plan has run, which of the affected connections are still open."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+
+from brokers import clock
+from brokers.access.models import Plan, StepOutcome
+from brokers.access.plans.connections import (
+    AffectedConnection,
+    fetch_affected_connections,
+    fetch_connections,
+    list_revoking_steps,
+)
+from brokers.access.plans.plan_storage import load_planned_change
+from brokers.access.state import get_management_api
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management import Management
+from brokers.units.plurals import format_count_with_noun
+
+# How long clients get to confirm a close.
+_PATIENCE_S: Final = 2.0
+
+
+@dataclass(slots=True)
+class CloseResult:
+    """The names of the connections that RabbitMQ agreed to close, and why others were left open."""
+
+    closed: set[str] = field(default_factory=set)
+    errors: list[str] = field(default_factory=list)
+
+
+# Closes the connections, and calls its second argument before each one.
+Closer = Callable[[Sequence[AffectedConnection], Callable[[], object]], CloseResult]
+
+
+class ConnectionCheck(msgspec.Struct, frozen=True):
+    """The affected connections right after a plan ran.
+
+    - `closed`: how many connections Warren closed.
+    - `still_open`: the connections that keep their old access, or None if they couldn't be listed.
+    - `error`: why they couldn't be listed or closed.
+    """
+
+    at_ms: int
+    closed: int = 0
+    still_open: tuple[AffectedConnection, ...] | None = None
+    error: str = ""
+
+    @property
+    def summary(self) -> str:
+        """The result in a few sentences, or "" if no connection was affected."""
+        parts = [f"Closed {format_count_with_noun(self.closed, 'connection')}."] if self.closed else []
+        if self.still_open is None:
+            parts.append("Open connections could not be checked.")
+        elif count := len(self.still_open):
+            parts.append(f"{format_count_with_noun(count, 'connection')} stayed open with the old access.")
+        return " ".join((*parts, self.error)).strip()
+
+
+def check_connections(plan: Plan, close: Closer | None, renew_lease: Callable[[], object]) -> ConnectionCheck | None:
+    """List the connections that a plan's applied steps affect, pass them to `close`, and see which remain.
+
+    The list is made after the change, so that no client can connect unnoticed with the old permissions. Return None if
+    the steps revoke nothing.
+    """
+    steps = list_revoking_steps(map(load_planned_change, plan.steps.filter(outcome=StepOutcome.DONE)))
+    if not steps:
+        return None
+    result = CloseResult()
+    try:
+        api = get_management_api(plan.broker)
+        affected = fetch_affected_connections(api, steps, exact=True)
+        if close is not None:
+            result = close([one for one in affected if not one.is_closed_by_broker], renew_lease)
+        closing = [one for one in affected if one.is_closed_by_broker or one.name in result.closed]
+        ended = {one.name for one in closing} - {one.name for one in wait_until_closed(api, closing)}
+    except BrokerError as error:
+        return ConnectionCheck(clock.now_ms(), len(result.closed), None, f"{error.detail} {error.remedy}".strip())
+    still_open = tuple(one for one in affected if one.name not in ended)
+    return ConnectionCheck(clock.now_ms(), len(result.closed & ended), still_open, " ".join(result.errors))
+
+
+def load_connection_check(plan: Plan) -> ConnectionCheck | None:
+    return msgspec.convert(plan.connection_check, ConnectionCheck) if plan.connection_check else None
+
+
+def fetch_still_open(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:
+    """Return those of `connections` that are open now. Raises BrokerError."""
+    if not connections:
+        return []
+    current = {(one.name, one.user) for one in fetch_connections(api, {one.user for one in connections})}
+    return [one for one in connections if (one.name, one.user) in current]
+
+
+def wait_until_closed(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:
+    """Wait for connections that RabbitMQ is closing, and return those that remain usable. Raises BrokerError."""
+    ends = clock.monotonic() + _PATIENCE_S
+    while (connections := fetch_still_open(api, connections)) and clock.monotonic() < ends:
+        clock.sleep(_PATIENCE_S / 4)
+    # RabbitMQ ends the channels at once, but lists the connection until the client confirms or times out.
+    with_channels = {channel.connection for channel in api.list_client_channels()} if connections else set()
+    return [one for one in connections if one.name in with_channels]
