@@ -198,8 +198,8 @@ def _create_plan_prompt(
     asked = ConfirmationRequiredError(both, rejected.reason, has_grown=rejected.has_grown) if rejected else both
     deleted = {loss.key for loss in preview.losses}
     optional = [losses.pop(loss.key) for loss in closing if loss.key not in deleted]
-    prompt = replace(create_confirmation_prompt(request, asked), preview=replace(both, losses=tuple(losses.values())))
-    return prompt, sort_by_message_count(optional)
+    required = replace(both, losses=tuple(losses.values()), vhost=both.display_vhost)
+    return replace(create_confirmation_prompt(request, asked), preview=required), sort_by_message_count(optional)
 
 
 def render_plan(

@@ -1,0 +1,82 @@
+"""Answers about open connections, for external backends and for a broker that doesn't list its connections."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers import clock
+from brokers.access.history import record_access_changes
+from brokers.access.records import Key, RecordKind
+from tests.access.pages.conftest import definitions
+from tests.support.pages import Page
+
+
+@pytest.fixture
+def consume(cluster):
+    """Connect a user to the vhost `mail`, and subscribe it to the queue `welcome`."""
+
+    def connect(user, at_ms=1):
+        connection = {"name": "10.0.0.7:4711 -> 10.0.0.1:5672", "user": user, "vhost": "mail", "connected_at": at_ms}
+        details = {"connection_name": connection["name"], "user": user}
+        cluster.refuses |= {
+            "/api/connections": (200, [connection]),
+            "/api/consumers": (200, [{"queue": {"vhost": "mail", "name": "welcome"}, "channel_details": details}]),
+            "/api/permissions": (200, definitions()["permissions"]),
+        }
+
+    return connect
+
+
+def ask(client, broker):
+    """Return the answer to who can read `welcome`, and the codes of the findings."""
+    access = f"/api/v1/brokers/{broker.pk}/access"
+    who = client.get(f"{access}/who?vhost=mail&operation=basic.consume&queue=welcome").json()
+    return who, {one["code"] for one in client.get(f"{access}/findings").json()["items"]}
+
+
+def test_user_of_an_external_backend_is_unknown(shop, of_mail, consume):
+    consume("cn=alice")
+
+    who, codes = ask(of_mail, shop)
+
+    assert [(one["name"], one["certain"]) for one in who["allowed"] if one["live"]] == [("cn=alice", False)]
+    assert "revoked_access" not in codes
+    assert "its access is unknown" in Page.open(of_mail, f"/brokers/{shop.pk}/access/user", name="cn=alice").text
+
+
+@pytest.mark.parametrize(("connected", "is_revoked"), [("before", True), ("after", False)])
+def test_namesake_is_a_finding_only_if_it_connected_before_a_revocation(
+    shop, operator, consume, monkeypatch, connected, is_revoked
+):
+    monkeypatch.setattr("brokers.access.live.list_external_auth_backends", lambda _: ("LDAP",))
+    permitted = {Key(RecordKind.PERMISSIONS, "billing", "mail"): {"configure": "", "write": "", "read": ".*"}}
+    record_access_changes(shop, permitted)
+    record_access_changes(shop, {})
+    consume("billing", clock.now_ms() + {"before": -60_000, "after": 1}[connected])
+
+    who, codes = ask(operator, shop)
+
+    assert [one["certain"] for one in who["allowed"] if one["name"] == "billing"] == [is_revoked]
+    assert ("revoked_access" in codes) is is_revoked
+
+
+def test_answers_say_that_connections_are_unknown(shop, operator, of_mail, cluster):
+    cluster.refuses["/api/connections"] = (400, {"error": "bad_request"})
+
+    for client in (operator, of_mail):
+        who, codes = ask(client, shop)
+        assert "Revoked users may still be connected" in who["note"]
+        assert "connections_unknown" in codes
+        for url in ("object?vhost=mail&queue=welcome", "user?name=shipping", "findings?vhost=mail"):
+            assert "Revoked users may still be connected" in Page.open(client, f"/brokers/{shop.pk}/access/{url}").text
+    assert "127.0.0.1" not in who["note"]
+
+
+def test_consumers_are_listed_only_if_a_connected_user_is_limited(shop, operator, consume, cluster):
+    consume("deploy")
+
+    ask(operator, shop)
+
+    requests = next(iter(cluster.nodes.values())).asked
+    assert any(path.startswith("/api/connections") for path in requests)
+    assert not any(path.startswith("/api/consumers") for path in requests)

@@ -1,0 +1,122 @@
+"""Every answer about access includes the clients that a real broker still serves after a revocation."""
+
+from __future__ import annotations
+
+import io
+import json
+from dataclasses import replace
+
+import pytest
+from django.core.management import call_command
+
+from brokers.access.definitions import fetch_users_and_permissions
+from brokers.access.live import fetch_live_access
+from brokers.detection.detectors.permissions import find_permission_problems
+from dashboard.accounts.models import Role
+from tests.support.builders import make_user
+from tests.support.detectors import build_context
+from tests.support.pages import Page, signed_in
+from tests.support.stream_reader import StalledStream
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+CONSUMING = ("revoked_access", "critical", ["feed"])
+
+
+def test_audit_lists_a_consumer_that_a_plan_left_open(feed):
+    client = feed.connect()
+    feed.wait_for_statistics(consumers=1)
+    assert not feed.list_readers()[feed.user]["live"]
+    review = feed.api.call("POST", f"{feed.access}/reviews", {"name": "Q4", "vhost": feed.vhost}).json()
+
+    result = feed.apply_by_api(feed.place.plan(feed.revocation))
+
+    feed.assert_is_reading(client)
+    assert [one["user"] for one in result["connection_check"]["still_open"]] == [feed.user]
+    assert feed.list_findings() == [CONSUMING]
+    reader = feed.list_readers()[feed.user]
+    assert (reader["live"], reader["certain"]) == (True, True)
+    queue, check = f"vhost={feed.vhost}&queue=feed", "operation=basic.consume"
+    for url in (
+        f"{feed.access}/object?{queue}",
+        f"{feed.access}/object?{queue}&format=csv",
+        f"{feed.access}?{check}&{queue}",
+        f"{feed.access}?{check}&{queue}&user={feed.user}",
+        f"{feed.access}/findings?vhost={feed.vhost}",
+        f"{feed.access}/findings?format=csv",
+        f"{feed.access}/user?name={feed.user}",
+        f"{feed.access}/reviews/{review['id']}/report",
+        f"/access?{check}&name=feed&vhost={feed.vhost}",
+        f"/access?{check}&name=feed&format=csv",
+        f"/access?user={feed.user}",
+    ):
+        text = feed.browser.get(url).getvalue().decode()
+        assert f"{feed.user} is still consuming from" in text, url
+        assert f"{feed.user} has no access" not in text, url
+    output, broker = io.StringIO(), feed.place.broker
+    with pytest.raises(SystemExit, match="1"):
+        call_command(
+            "access",
+            "may",
+            feed.user,
+            feed.vhost,
+            "basic.consume",
+            "queue=feed",
+            f"--broker={broker.name}",
+            stdout=output,
+        )
+    assert "still consuming" in json.loads(output.getvalue())["why"]
+    call_command("access", "findings", f"--broker={broker.name}", stdout=output)
+    assert f"Critical: {feed.user} is still consuming from feed" in output.getvalue()
+    problems = [one for one in find_permission_problems(build_context(broker)).findings if one.name == feed.user]
+    assert [one.links[0][0] for one in problems] == ["Close connections…"]
+
+
+def test_audit_lists_a_consumer_after_a_revocation_outside_warren(feed):
+    client, allowed = feed.connect(), feed.connect("other")
+    feed.wait_for_statistics(consumers=2)
+    assert CONSUMING not in feed.list_findings()
+
+    feed.place.permit(feed.user, feed.vhost, read="^other$")
+
+    feed.assert_is_reading(client)
+    feed.browser.post("/access/read")
+    assert CONSUMING in feed.list_findings()
+    assert feed.list_readers()[feed.user]["live"]
+    findings = f"{feed.access}/findings"
+    local = Page.open(signed_in(make_user("milo", (Role.OPERATOR, feed.place.broker, feed.vhost))), findings)
+    assert "Closing requires the “Close connections” permission." in local.text
+    stranger = signed_in(make_user("nina", (Role.OPERATOR, feed.place.broker, feed.place.vhost("mail"))))
+    assert feed.user not in Page.open(stranger, findings).text
+    assert stranger.get(f"{feed.access}/user?name={feed.user}").status_code == 404
+    assert stranger.get(f"{feed.access}/close?user={feed.user}&vhost={feed.vhost}").status_code == 404
+
+    Page.open(feed.browser, findings, user=feed.user).follow("Close connections…").press("Close 1 connection")
+
+    feed.assert_gets_nothing(client)
+    feed.assert_is_reading(allowed, "other")
+    assert CONSUMING not in feed.list_findings()
+    assert feed.user not in feed.list_readers()
+
+
+def test_a_permission_that_is_newer_than_the_cache_is_no_finding(any_feed):
+    feed = any_feed
+    feed.place.permit(feed.user, feed.vhost)
+    outdated = fetch_users_and_permissions(feed.place.broker)
+    feed.place.permit(feed.user, feed.vhost, read="^feed$")
+    feed.connect()
+    feed.wait_for_statistics(consumers=1)
+
+    assert not fetch_live_access(feed.place.broker, outdated).list_clients(feed.user)
+
+
+def test_stream_consumers_are_listed(feed):
+    feed.real.skip_without("rabbitmq_stream_management")
+    stream = StalledStream(replace(feed.real, username=feed.user, password="first"), feed.vhost, "log", "group")
+    stream.start()
+    try:
+        plan = feed.place.plan({**feed.revocation, "operation": "set_permissions", "read": "^feed$"})
+        feed.apply_by_api(plan)
+        wait_until(lambda: ("revoked_access", "critical", ["log"]) in feed.list_findings(), 40, "the finding appears")
+    finally:
+        stream.stop()
