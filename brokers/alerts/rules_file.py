@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,19 +13,13 @@ from pydantic import ValidationError
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
 from brokers.text.field_errors import describe_pydantic_error
-from brokers.text.yaml_errors import locate_yaml_error
+from brokers.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
 from brokers.text_encoding import FileError, decode_text, format_line_and_column
 from brokers.units.yaml_numbers import QuantityLoader
 
 # Enough for about 10,000 rules.
 LARGEST: Final = 4_000_000
 MOST_RULES: Final = 5_000
-
-
-# Text copied from web pages can contain no-break spaces, which YAML doesn't treat as whitespace. They are replaced in
-# indentation and after a dash or colon.
-_NO_BREAK: Final = re.compile("[\u00a0\u2007\u202f]")
-_PASTED: Final = re.compile(r"^\s*(?:-\s+)*(?:\w+:[^\S\n]+)?", re.MULTILINE)
 
 
 class Document(Protocol):
@@ -103,7 +96,7 @@ def decode_file(data: bytes) -> str:
     if len(data) > LARGEST:
         raise RulesFileError([f"The file is larger than {LARGEST // 1_000_000} MB."])
     try:
-        return _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), decode_text(data))
+        return replace_no_break_spaces(decode_text(data))
     except FileError as error:
         raise RulesFileError([str(error)]) from None
 

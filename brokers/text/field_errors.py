@@ -9,8 +9,6 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from brokers.text.wording import join_as_english_list
-
 _INVALID: Final = "Invalid value."
 # By Pydantic's error type.
 _MESSAGES: Final = {
@@ -90,4 +88,4 @@ def _describe_wrong_value(problem: str) -> str:
     if not (wrong and expected):
         return _INVALID
     is_quoted = wrong[2] == "str" and wrong[1].startswith(("int", "float", "bool"))
-    return f"Enter {join_as_english_list(expected, 'or')}{', without quotes' if is_quoted else ''}."
+    return f"Enter {' or '.join(expected)}{', without quotes' if is_quoted else ''}."

@@ -1,4 +1,4 @@
-"""Explains why a text is not valid YAML, without quoting a value or PyYAML's own text."""
+"""Repairs pasted YAML, and explains syntax errors without quoting a value or PyYAML's own text."""
 
 from __future__ import annotations
 
@@ -7,6 +7,10 @@ from typing import Final
 
 import yaml
 
+# Text copied from web pages can contain no-break spaces, which YAML doesn't treat as whitespace. They are replaced in
+# indentation and after a dash or colon.
+_NO_BREAK: Final = re.compile("[\u00a0\u2007\u202f]")
+_PASTED: Final = re.compile(r"^\s*(?:-\s+)*(?:\w+:[^\S\n]+)?", re.MULTILINE)
 _FENCE: Final = re.compile(r"^ {0,3}(?:```|~~~)", re.MULTILINE)
 _INDENTATION: Final = "wrong indentation, or text after a closing quote"
 # Explanations, keyed by a part of PyYAML's message. The first match counts.
@@ -31,6 +35,10 @@ _CAUSES: Final = (
     ("block", _INDENTATION),
     ("document start", _INDENTATION),
 )
+
+
+def replace_no_break_spaces(text: str) -> str:
+    return _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), text)
 
 
 def locate_yaml_error(text: str, error: yaml.MarkedYAMLError | yaml.reader.ReaderError) -> tuple[int, str]:

@@ -14,7 +14,7 @@ from brokers.access.files.documents import RENDER_FIRST, SECTIONS, UNNAMED, Perm
 from brokers.access.files.tables import read_table
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, TopicRow, User, Vhost
 from brokers.text.field_errors import describe_msgspec_error
-from brokers.text.yaml_errors import locate_yaml_error
+from brokers.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
 from brokers.text_encoding import FileError, decode_text, format_line_and_column, parse_json
 from brokers.units.plurals import format_count_with_noun
 
@@ -98,13 +98,13 @@ def _parse_or_identify(text: str) -> Any:
 
 
 def _parse(text: str) -> Any:
-    if not text.strip() or re.match(r"\s*[{\[]", text):
+    if not text.strip() or re.match(r"\s*+(?:(?://|```).*+\s*+)*+[{\[]", text):
         return parse_json(text)
     if len(text) > _LARGEST_YAML:
         raise FileError(f"Only JSON files and tables can be larger than {_LARGEST_YAML // 1_000_000} MB.")
     try:
         # This loader builds only text, lists and mappings, and ignores tags such as Ansible's !vault.
-        return list(yaml.load_all(text, yaml.BaseLoader))
+        return list(yaml.load_all(replace_no_break_spaces(text), yaml.BaseLoader))
     except (yaml.MarkedYAMLError, yaml.reader.ReaderError) as error:
         position, cause = locate_yaml_error(text, error)
         raise FileError(f"Invalid YAML at {format_line_and_column(text, position)}: {cause}.") from None

@@ -9,12 +9,13 @@ from typing import Final
 
 from brokers.text_encoding import FileError
 
-_BANNER: Final = re.compile(r'Listing (topic )?permissions (?:for|in) (vhost|user) "(.*)" ?(?:\.\.\.)?\s*')
+_BANNER: Final = re.compile(r'Listing\s(topic\s)?permissions\s(?:for|in)\s(vhost|user)\s"(.*)"[\s.]*')
 _COLUMNS: Final = frozenset({"user", "vhost", "exchange", "configure", "write", "read"})
 # rabbitmqctl's pretty_table draws lines with a terminal's alternate character set.
 _DRAWN: Final = re.compile(r"\x1b\(0(\w+)\x1b\(B|\x1b\[\d*m")
 _IGNORED: Final = re.compile(r"[-+|:=\s\u2500-\u257f]*|\.\.\.done\.|```\w*")
 _FIRST_LINES: Final = 20
+_MIN_COLUMNS: Final = 4
 
 
 def read_table(text: str) -> list[dict[str, str]] | None:
@@ -34,12 +35,14 @@ def read_table(text: str) -> list[dict[str, str]] | None:
             header, columns = line, names
         elif columns and not _IGNORED.fullmatch(line):
             cells = _split_row(line, header)
+            if not any(cells[len(columns) :]):
+                cells = cells[: len(columns)]
             if len(cells) != len(columns):
                 raise FileError(
                     f"Line {number} doesn't have the columns {', '.join(columns)}. Save the command's output "
                     "unchanged, or use rabbitmqctl's --formatter json."
                 )
-            rows.append(shared | dict(zip(columns, cells, strict=True)))
+            rows.append(shared | {name: cell for name, cell in zip(columns, cells, strict=True) if name in _COLUMNS})
     return rows
 
 
@@ -49,11 +52,14 @@ def _remove_terminal_codes(text: str) -> str:
 
 def _read_header(line: str) -> list[str]:
     names = re.findall(r'[^\s|│,;"]+', line.lower())
-    return names if _COLUMNS.issuperset(names) and {"write", "read"} < set(names) else []
+    known = _COLUMNS.intersection(names)
+    # A spreadsheet may have more columns, such as a comment.
+    is_header = {"write", "read"} < known and len(known) >= _MIN_COLUMNS and all(name.isidentifier() for name in names)
+    return names if is_header else []
 
 
 def _split_row(line: str, header: str) -> list[str]:
-    if "\t" in header:
+    if "\t" in header and '"' not in header:
         return line.split("\t")
     if "│" in header:
         return [cell.strip() for cell in line.split("│")[1:-1]]
@@ -63,7 +69,7 @@ def _split_row(line: str, header: str) -> list[str]:
         if all(line[bar : bar + 1] == "|" for bar in bars):
             return [line[start + 1 : end].strip() for start, end in pairwise(bars)]
         return [cell.strip() for cell in re.split(r"(?:^| )\|(?= |$)", line.strip())[1:-1]]
-    if separator := re.search("[,;]", header):
+    if separator := re.search("[,;\t]", header):
         try:
             return next(csv.reader([line], delimiter=separator[0]))
         except csv.Error:

@@ -19,7 +19,6 @@ from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, Pe
 from brokers.rabbitmq.permissions.reach import TOKEN, NameSet, list_anchored_prefixes, matches_every_name
 from brokers.rabbitmq.permissions.typos import Certainty, Repair, repair_expression
 from brokers.severity import RANKS, Severity
-from brokers.text.wording import join_as_english_list
 
 PERMISSIONS: Final = ("configure", "write", "read")
 # The findings whose expression matches routing keys instead of names.
@@ -197,7 +196,7 @@ def _find_valid_repair(text: str, names: NameSet, engine: Engine) -> Repair | No
 
 
 def _describe_repair(text: str, repair: Repair) -> str:
-    return f"{quote_regex_for_display(text)} {join_as_english_list(repair.causes)}."
+    return f"{quote_regex_for_display(text)} {', and '.join(repair.causes)}."
 
 
 def _audit_regex_syntax(

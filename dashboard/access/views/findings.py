@@ -76,7 +76,7 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     unaccepted, _ = split_open_and_accepted_findings(
         access.broker, wait_for_all_findings(access, _LONGEST_S) or (), clock.now()
     )
-    finding = next((finding for finding in unaccepted if get_finding_key(finding) == key), None)
+    finding = next((finding for finding in unaccepted if _is_same_key(get_finding_key(finding), key)), None)
     if finding is None:
         raise Http404("This finding no longer exists.")
     alike = find_similar_findings(finding, unaccepted)
@@ -96,6 +96,11 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
     return render(request, "access/accept.html", context, status=status)
+
+
+def _is_same_key(first: tuple[str, ...], second: tuple[str, ...]) -> bool:
+    # A pasted pattern can contain line breaks, which a browser submits as CRLF.
+    return all(one.splitlines() == other.splitlines() for one, other in zip(first, second, strict=True))
 
 
 @require_POST

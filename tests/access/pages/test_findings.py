@@ -118,6 +118,16 @@ def test_accepted_risk_reappears_if_it_affects_more_vhosts(
     assert "unused has full permissions in 3 vhosts" in words(page(administrator, shop, "/findings"))
 
 
+def test_pattern_with_a_line_break_can_be_accepted(
+    administrator: Client, shop: Broker, cluster: SimulatedCluster
+) -> None:
+    _, stored = cluster.refuses["/api/definitions"]
+    stored["permissions"].append({"user": "unused", "vhost": "shop", "configure": "", "write": "", "read": "^a$\n"})
+    entered = {**RISK, "code": "mistyped", "user": "unused", "expression": "^a$\r\n", "days": "30", "reason": "Known"}
+    assert administrator.post(f"/brokers/{shop.pk}/access/findings/accept", entered).status_code == 302
+    assert AcceptedRisk.objects.get().expression == "^a$\n"
+
+
 def test_accepting_a_risk_twice_stores_it_once(shop: Broker) -> None:
     finding = AccessFinding("glob", Severity.WARNING, "It is a glob.", "shipping", "mail", "write", "welcome*")
     actor = get_command_line_actor()
