@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 import pydantic
@@ -10,7 +9,7 @@ from django import forms
 from django.http import QueryDict
 from django.urls import reverse_lazy
 
-from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
+from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.document import (
     STATE_MEASURE,
     STATES,
@@ -23,21 +22,27 @@ from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, Rule
 from brokers.alerts.recurring import can_mute_as_recurring
 from brokers.alerts.rules_file import get_field_errors
 from brokers.alerts.text import words
-from brokers.alerts.text.rule_descriptions import describe_condition
 from brokers.series.metrics import Kind
 from brokers.severity import ALERT_SEVERITIES, Severity
-from brokers.text.formats import format_display_name
-from brokers.units.durations import format_rule_duration
 from brokers.units.quantities import parse_quantity
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
+from dashboard.alerts.forms.rule_values import (
+    DEFAULT_FOR,
+    PLAIN,
+    USUAL,
+    USUAL_FOR,
+    build_initial_values,
+    generate_rule_name,
+    get_comparison_choice,
+    get_rule_threshold_unit,
+    parse_metric,
+)
 from dashboard.alerts.queries.thresholds import (
     KINDS,
     USUAL_SCALES,
-    ThresholdUnit,
     build_metric_choices,
-    get_default_metric,
     get_threshold_unit,
 )
 from dashboard.core.forms import fields
@@ -47,9 +52,6 @@ _PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 # The document's fields that have another name in the form.
 _FORM_NAMES = {"above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
-# The form fields that are copied to the document unchanged.
-_PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
-_ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
 # Choosing an object type, a metric or a comparison replaces the fields that depend on it.
 _MEASURE_ATTRS = {
     "hx-get": reverse_lazy("pages:alert_rule_compare"),
@@ -58,9 +60,6 @@ _MEASURE_ATTRS = {
     "hx-target": "#rule-compare",
     "hx-swap": "outerHTML",
 }
-_USUAL = "_usual"
-# The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
-_DEFAULT_FOR, _USUAL_FOR = "5m", "10m"
 
 
 class RuleForm(Form):
@@ -96,24 +95,22 @@ class RuleForm(Form):
         self.access, self.stored = access, stored
         self.document = rule_to_document(stored) if stored and data is None else None
         self.kind, self.measure = (
-            (self.document.kind, self.document.measure) if self.document else _parse_metric(data or QueryDict())
+            (self.document.kind, self.document.measure) if self.document else parse_metric(data or QueryDict())
         )
-        compare = (
-            _get_comparison_choice(stored) if stored and data is None else (data or QueryDict()).get("compare", "")
-        )
+        compare = get_comparison_choice(stored) if stored and data is None else (data or QueryDict()).get("compare", "")
         self.side = "below" if compare.startswith("below") else "above"
-        self.usual = compare.endswith(_USUAL) and has_usual_range(self.kind, self.measure)
+        self.usual = compare.endswith(USUAL) and has_usual_range(self.kind, self.measure)
         self.scale = USUAL_SCALES[self.side] if self.usual else get_threshold_unit(self.kind, self.measure)
         unit = "states" if self.measure == STATE_MEASURE else get_metric_unit(self.kind, self.measure)
         self.compares = unit if unit in {"states", "flag"} else "number"
         self.can_predict = self.compares == "number" and self.measure != STALENESS and not self.usual
         super().__init__(
-            None if data is None else self._apply_defaults(data), initial=stored and _build_initial_values(stored)
+            None if data is None else self._apply_defaults(data), initial=stored and build_initial_values(stored)
         )
         predict = (self.data if self.is_bound else self.initial).get("predict", "")
         sides = {"above": "is above", "below": "is below"}
         if has_usual_range(self.kind, self.measure):
-            sides |= {f"{side}{_USUAL}": f"{label} usual" for side, label in sides.items()}
+            sides |= {f"{side}{USUAL}": f"{label} usual" for side, label in sides.items()}
         if self.compares == "flag":
             sides = {"above": "true", "below": "false"}
         self.fields |= {
@@ -150,7 +147,7 @@ class RuleForm(Form):
                 data["threshold"] = self._convert_linked_threshold(text)
         threshold, duration = (
             self.scale.format_for_input(self.scale.default),
-            _USUAL_FOR if self.usual else _DEFAULT_FOR,
+            USUAL_FOR if self.usual else DEFAULT_FOR,
         )
         side = "below" if self.measure == "running" else "above"
         for name, default in {"compare": side, "threshold": threshold, "for": duration, "severity": "warning"}.items():
@@ -194,7 +191,7 @@ class RuleForm(Form):
         """Return whether the user left a field unchanged, in which case its exact stored value is kept."""
         same_measure = self.stored and (self.stored.kind, self.stored.measure) == (self.kind.value, self.measure)
         return (
-            bool(same_measure and self.stored and _get_rule_threshold_unit(self.stored) == self.scale)
+            bool(same_measure and self.stored and get_rule_threshold_unit(self.stored) == self.scale)
             and self.cleaned_data[name] == self.initial[name]
         )
 
@@ -203,7 +200,7 @@ class RuleForm(Form):
         if self.errors:
             return
         values = (
-            {name: self.cleaned_data[name] for name in (*_PLAIN, "for")}
+            {name: self.cleaned_data[name] for name in (*PLAIN, "for")}
             | self._get_comparison_settings()
             | self._get_notification_settings()
         )
@@ -222,7 +219,7 @@ class RuleForm(Form):
             return
         try:
             self.document = RuleDocument.model_validate(
-                values | {"name": values["name"] or _generate_rule_name(values, self.stored)}
+                values | {"name": values["name"] or generate_rule_name(values, self.stored)}
             )
         except pydantic.ValidationError as error:
             self.add_errors({_FORM_NAMES.get(name, name): message for name, message in get_field_errors(error).items()})
@@ -244,7 +241,7 @@ class RuleForm(Form):
         if self.compares == "states":
             return {"is": data["is"]}
         if self.compares == "flag":
-            if self.stored and (self.stored.measure, _get_comparison_choice(self.stored)) == (self.measure, side):
+            if self.stored and (self.stored.measure, get_comparison_choice(self.stored)) == (self.measure, side):
                 return {
                     side: getattr(self.stored, side),
                     "clear": self.stored.clear,
@@ -253,80 +250,3 @@ class RuleForm(Form):
             return {side: 1 if side == "below" else 0}
         predict = data["predict"] if self.can_predict else ""
         return {side: data["threshold"], "clear": data["clear"], "predict": predict or 0, "usual": self.usual}
-
-
-def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
-    """Return a copy of the form data without the values that became obsolete when the user edited `changed`.
-
-    For example, selecting another metric clears the threshold.
-    """
-    values = params.copy()
-    if changed != "compare":
-        outdated = ["threshold", "clear", "compare", "predict", "is"]
-    elif params.get("compare", "").endswith(_USUAL):
-        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == _DEFAULT_FOR else [])]
-    else:
-        outdated = ["threshold", "clear"] if params.get("was_usual") else []
-    for name in outdated:
-        values.pop(name, None)
-    return values
-
-
-def _get_comparison_choice(rule: Rule) -> str:
-    return f"{'below' if rule.below is not None else 'above'}{_USUAL if rule.usual else ''}"
-
-
-def _get_rule_threshold_unit(rule: Rule) -> ThresholdUnit:
-    side = "below" if rule.below is not None else "above"
-    return USUAL_SCALES[side] if rule.usual else get_threshold_unit(Kind(rule.kind), rule.measure)
-
-
-def _build_initial_values(rule: Rule) -> dict[str, Any]:
-    scale = _get_rule_threshold_unit(rule)
-    threshold = rule.above if rule.above is not None else rule.below
-    return {name: getattr(rule, name) for name in (*_PLAIN, *_ROUTING)} | {
-        "escalate_after": rule.escalate_after_ms,
-        "object_type": rule.kind,
-        "measure": f"{rule.kind}.{rule.measure}",
-        "compare": _get_comparison_choice(rule),
-        "threshold": "" if threshold is None else scale.format_for_input(threshold),
-        "clear": "" if rule.clear is None else scale.format_for_input(rule.clear),
-        "is": rule.states,
-        "for": rule.for_ms,
-        "predict": format_rule_duration(rule.predict_ms) if rule.predict_ms else "",
-    }
-
-
-def _parse_metric(params: QueryDict) -> tuple[Kind, str]:
-    """Return the object kind and the metric selected in the form's parameters."""
-    kind, dot, name = params.get("measure", "").rpartition(".")
-    try:
-        subject = Kind(params.get("object_type") or (kind if dot else params.get("kind", "queue")))
-    except ValueError:
-        subject = Kind.QUEUE
-    subject = subject if subject in KINDS else Kind.QUEUE
-    return subject, name if is_alertable_metric(subject, name) else get_default_metric(subject)
-
-
-def _generate_rule_name(values: Mapping[str, Any], stored: Rule | None) -> str:
-    """Generate a name for an alert rule from its condition.
-
-    If the name is taken, the rule's object, vhost and broker patterns are appended as needed to make it unique.
-    """
-    condition = describe_condition(
-        Rule(
-            kind=values["kind"].value,
-            measure=values["measure"],
-            above=values.get("above"),
-            below=values.get("below"),
-            states=values.get("is", []),
-            usual=values.get("usual", False),
-        )
-    )
-    name = f"{condition[:1].upper()}{condition[1:]}"
-    scope = {field: values[field] for field in ("object", "vhost", "broker")}
-    others = Rule.objects.exclude(**scope).exclude(pk=stored.pk if stored else 0)
-    parts = [format_display_name(part) for part in scope.values() if part] or ["all"]
-    candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
-    name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
-    return name if len(name) <= 200 else f"{name[:199]}…"

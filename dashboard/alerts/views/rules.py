@@ -35,7 +35,8 @@ from dashboard.accounts.rule_access import (
     may_create_rules,
 )
 from dashboard.alerts.actions import rules as acting
-from dashboard.alerts.forms.rule import RuleForm, clear_dependent_fields
+from dashboard.alerts.forms.rule import RuleForm
+from dashboard.alerts.forms.rule_values import clear_dependent_fields
 from dashboard.alerts.queries.rule_backtest import SPANS, compute_backtest_summary
 from dashboard.alerts.queries.rule_chart import RuleChart
 from dashboard.alerts.queries.rule_preview import preview_rule

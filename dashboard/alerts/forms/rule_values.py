@@ -1,0 +1,106 @@
+"""Converts stored rules and URL parameters to the values of the rule form."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from django.http import QueryDict
+
+from brokers.alerts.compiled_rule import is_alertable_metric
+from brokers.alerts.models import Rule
+from brokers.alerts.text.rule_descriptions import describe_condition
+from brokers.series.metrics import Kind
+from brokers.text.formats import format_display_name
+from brokers.units.durations import format_rule_duration
+from dashboard.alerts.queries.thresholds import (
+    KINDS,
+    USUAL_SCALES,
+    ThresholdUnit,
+    get_default_metric,
+    get_threshold_unit,
+)
+
+# The form fields that are copied to the document unchanged.
+PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
+ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
+USUAL = "_usual"
+# The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
+DEFAULT_FOR, USUAL_FOR = "5m", "10m"
+
+
+def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
+    """Return a copy of the form data without the values that became obsolete when the user edited `changed`.
+
+    For example, selecting another metric clears the threshold.
+    """
+    values = params.copy()
+    if changed != "compare":
+        outdated = ["threshold", "clear", "compare", "predict", "is"]
+    elif params.get("compare", "").endswith(USUAL):
+        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == DEFAULT_FOR else [])]
+    else:
+        outdated = ["threshold", "clear"] if params.get("was_usual") else []
+    for name in outdated:
+        values.pop(name, None)
+    return values
+
+
+def get_comparison_choice(rule: Rule) -> str:
+    return f"{'below' if rule.below is not None else 'above'}{USUAL if rule.usual else ''}"
+
+
+def get_rule_threshold_unit(rule: Rule) -> ThresholdUnit:
+    side = "below" if rule.below is not None else "above"
+    return USUAL_SCALES[side] if rule.usual else get_threshold_unit(Kind(rule.kind), rule.measure)
+
+
+def build_initial_values(rule: Rule) -> dict[str, Any]:
+    scale = get_rule_threshold_unit(rule)
+    threshold = rule.above if rule.above is not None else rule.below
+    return {name: getattr(rule, name) for name in (*PLAIN, *ROUTING)} | {
+        "escalate_after": rule.escalate_after_ms,
+        "object_type": rule.kind,
+        "measure": f"{rule.kind}.{rule.measure}",
+        "compare": get_comparison_choice(rule),
+        "threshold": "" if threshold is None else scale.format_for_input(threshold),
+        "clear": "" if rule.clear is None else scale.format_for_input(rule.clear),
+        "is": rule.states,
+        "for": rule.for_ms,
+        "predict": format_rule_duration(rule.predict_ms) if rule.predict_ms else "",
+    }
+
+
+def parse_metric(params: QueryDict) -> tuple[Kind, str]:
+    """Return the object kind and the metric selected in the form's parameters."""
+    kind, dot, name = params.get("measure", "").rpartition(".")
+    try:
+        subject = Kind(params.get("object_type") or (kind if dot else params.get("kind", "queue")))
+    except ValueError:
+        subject = Kind.QUEUE
+    subject = subject if subject in KINDS else Kind.QUEUE
+    return subject, name if is_alertable_metric(subject, name) else get_default_metric(subject)
+
+
+def generate_rule_name(values: Mapping[str, Any], stored: Rule | None) -> str:
+    """Generate a name for an alert rule from its condition.
+
+    If the name is taken, the rule's object, vhost and broker patterns are appended as needed to make it unique.
+    """
+    condition = describe_condition(
+        Rule(
+            kind=values["kind"].value,
+            measure=values["measure"],
+            above=values.get("above"),
+            below=values.get("below"),
+            states=values.get("is", []),
+            usual=values.get("usual", False),
+        )
+    )
+    name = f"{condition[:1].upper()}{condition[1:]}"
+    scope = {field: values[field] for field in ("object", "vhost", "broker")}
+    others = Rule.objects.exclude(**scope).exclude(pk=stored.pk if stored else 0)
+    parts = [format_display_name(part) for part in scope.values() if part] or ["all"]
+    candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
+    name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
+    return name if len(name) <= 200 else f"{name[:199]}…"
