@@ -86,7 +86,7 @@ def take_all(page: Page) -> None:
     save(page, "topology", "main svg text >> text=orders.export")
     page.goto("/alerts/rules/new")
     page.wait_for_selector("h2:text-is('Backtest')")
-    page.fill("main [name=object]", "payments.capture")
+    page.fill("main [name=include]", "payments.capture")
     page.fill("main [name=threshold]", "15")
     page.fill("main [name=for]", "1m")
     page.locator("main [name=for]").blur()

@@ -6,13 +6,20 @@ from collections.abc import Iterable
 from typing import Final
 
 from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
+from brokers.alerts.models import OnMissing
 from brokers.registry.pattern_check import PatternCheck
+from brokers.text.formats import format_size
 from brokers.units.numbers import LARGEST
 
 _SIGNED: Final = {"growth", "confirm_gap"}
 # Memory can exceed its watermark, and ratios of separately sampled values can exceed 100% for a moment.
 _AT_MOST_ONE: Final = {"capacity", "fd_share", "processes_share", "failure_ratio", "redeliver_ratio"}
 _NODE_SIZES: Final = {"disk_free", "disk_limit", "memory_used", "memory_limit"}
+_NODE_USAGE: Final = {"memory_share", "fd_share", "processes_share"}
+# The form reads a bare size as MiB. RabbitMQ's default disk limit is 50 MB, and an idle node uses more memory.
+_MIB: Final = 2**20
+_SMALLEST_NODE_SIZE: Final = 50_000_000
+_LARGEST_SIZE: Final = 10 * 2**40
 
 
 def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
@@ -35,7 +42,8 @@ def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) ->
 def find_threshold_warning(rule: RuleDocument) -> str:
     """Return a warning if the threshold can never be crossed or was probably meant in another unit, or else ""."""
     is_above, level = rule.above is not None, rule.above if rule.above is not None else rule.below
-    if level is None or rule.usual:
+    is_only_for_missing_data = rule.below == 0 and rule.on_missing in {OnMissing.FIRE, OnMissing.FIRE_IF_GONE}
+    if level is None or rule.usual or is_only_for_missing_data:
         return ""
     unit, outcome = get_metric_unit(rule.kind, rule.measure), "always fires" if is_above else "can never fire"
     if abs(level) > LARGEST:
@@ -57,4 +65,16 @@ def find_threshold_warning(rule: RuleDocument) -> str:
         return f"This rule {outcome}, because its threshold is {level:,.0%}. Write {level:g}%."
     if unit in {"messages", "offsets", "count", "bytes"} and 0 < level < 1:
         return f"The threshold is {level:g}, not {level * 100:g}%: {rule.measure} is not a ratio. Write a whole number."
+    return _find_unit_warning(rule.measure, unit, level)
+
+
+def _find_unit_warning(measure: str, unit: str, level: float) -> str:
+    if measure in _NODE_USAGE and 0 < level < 0.01:
+        return f"The threshold is {level * 100:g}%. If you meant {level * 10_000:g}%, write that instead."
+    if measure in _NODE_SIZES and 10_000 < level < _SMALLEST_NODE_SIZE:
+        meant = format_size(level * 1024)
+        return f"The threshold is only {format_size(level)}. If you meant {meant}, write that with its unit."
+    if unit == "bytes" and level >= _LARGEST_SIZE:
+        meant = format_size(level / _MIB)
+        return f"The threshold is {format_size(level)}. If you meant {meant}, write that with its unit."
     return ""

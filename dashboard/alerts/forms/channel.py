@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Any
 
 from django import forms
 from django.http import QueryDict
 
 from brokers.alerts.channels.base import ChannelKind, DeliveryError
-from brokers.alerts.channels.form import Field, FormError, list_form_fields
+from brokers.alerts.channels.form import Field, FormError, list_form_fields, parse_settings
+from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
 from brokers.alerts.models import Channel
 from brokers.severity import Severity
@@ -67,8 +69,7 @@ class ChannelForm(Form):
 
     def save(self, actor: Actor) -> bool:
         """Save the channel, and return whether that succeeded. On failure, the errors are added to the form."""
-        data = self.cleaned_data
-        settings = {name: data[field] for name, field in self.settings.items()}
+        data, settings = self.cleaned_data, self._get_settings()
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or Severity.NOTICE
         try:
@@ -76,6 +77,50 @@ class ChannelForm(Form):
         except FormError as error:
             self.add_errors({self.settings.get(name, name): message for name, message in error.problems.items()})
         return not self.errors
+
+    def _get_settings(self) -> dict[str, Any]:
+        return {name: self.cleaned_data[field] for name, field in self.settings.items()}
+
+
+class InlineChannelForm(ChannelForm):
+    """A new channel inside the rule form. It has only the receiver's settings, and its name is optional."""
+
+    prefix = "channel"
+    name = fields.Name("Channel name", example="Optional", mono=False, attrs={"maxlength": 200})
+    fallback = fields.Checkbox("Also send detected problems, and alerts without a channel")
+    send_test = fields.Checkbox("Send a test notification")
+
+    @classmethod
+    def from_data(cls, data: QueryDict, *, is_submitted: bool = True) -> InlineChannelForm | None:
+        """Return the form for the selected channel type, or None if no channel is being added."""
+        kind = KINDS.get(data.get("channel-kind", ""))
+        return cls(kind, None, data if is_submitted else None) if kind else None
+
+    @property
+    def main_fields(self) -> list[forms.BoundField]:
+        return [self[self.settings[one.name]] for one in list_form_fields(self.kind) if one.required]
+
+    @property
+    def more_fields(self) -> list[forms.BoundField]:
+        return [self[self.settings[one.name]] for one in list_form_fields(self.kind) if not one.required]
+
+    @property
+    def has_more_errors(self) -> bool:
+        return any(field.errors for field in self.more_fields)
+
+    def clean(self) -> None:
+        if self.errors:
+            return
+        self.cleaned_data |= {"enabled": True, "problems": self.initial["problems"]}
+        self.cleaned_data["name"] = self.cleaned_data["name"].strip() or self._generate_name()
+
+    def _generate_name(self) -> str:
+        # Saving reports invalid settings.
+        with suppress(FormError):
+            settings, errors = parse_settings(self.kind, self._get_settings())
+            if not errors:
+                return self.kind.describe(settings).removeprefix("https://").removeprefix("http://")[:200]
+        return self.kind.label
 
 
 def _build_setting_field(setting: Field, value: object) -> forms.Field:

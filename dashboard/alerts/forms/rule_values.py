@@ -8,7 +8,7 @@ from typing import Any
 from django.http import QueryDict
 
 from brokers.alerts.compiled_rule import is_alertable_metric
-from brokers.alerts.models import Rule
+from brokers.alerts.models import OnMissing, Rule
 from brokers.alerts.text.rule_descriptions import describe_condition
 from brokers.series.metrics import Kind
 from brokers.text.formats import format_display_name
@@ -20,9 +20,10 @@ from dashboard.alerts.queries.thresholds import (
     get_default_metric,
     get_threshold_unit,
 )
+from dashboard.common.queues.selection_form import build_selection_values
 
 # The form fields that are copied to the document unchanged.
-PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
+PLAIN = ("name", "broker", "vhost", "note", "severity", "notify", "dead_letters")
 ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
 USUAL = "_usual"
 # The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
@@ -36,11 +37,11 @@ def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
     """
     values = params.copy()
     if changed != "compare":
-        outdated = ["threshold", "clear", "compare", "predict", "is"]
+        outdated = ["threshold", "clear", "compare", "predict", "window", "is"]
     elif params.get("compare", "").endswith(USUAL):
-        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == DEFAULT_FOR else [])]
+        outdated = ["threshold", "clear", "predict", "window", *(["for"] if params.get("for") == DEFAULT_FOR else [])]
     else:
-        outdated = ["threshold", "clear"] if params.get("was_usual") else []
+        outdated = ["threshold", "clear", "window"] if params.get("was_usual") else []
     for name in outdated:
         values.pop(name, None)
     return values
@@ -59,6 +60,13 @@ def build_initial_values(rule: Rule) -> dict[str, Any]:
     scale = get_rule_threshold_unit(rule)
     threshold = rule.above if rule.above is not None else rule.below
     return {name: getattr(rule, name) for name in (*PLAIN, *ROUTING)} | {
+        **build_selection_values(rule.selection),
+        "window": rule.window_ms or None,
+        "sum": rule.sum,
+        "resolve_after": rule.resolve_after_ms,
+        # A built-in rule that isn't saved yet gets the form's default.
+        "on_missing": rule.on_missing if rule.pk or rule.on_missing != OnMissing.KEEP else "",
+        "labels": format_labels(rule.labels),
         "escalate_after": rule.escalate_after_ms,
         "object_type": rule.kind,
         "measure": f"{rule.kind}.{rule.measure}",
@@ -82,25 +90,36 @@ def parse_metric(params: QueryDict) -> tuple[Kind, str]:
     return subject, name if is_alertable_metric(subject, name) else get_default_metric(subject)
 
 
-def generate_rule_name(values: Mapping[str, Any], stored: Rule | None) -> str:
+def generate_rule_name(draft: Rule, stored: Rule | None) -> str:
     """Generate a name for an alert rule from its condition.
 
-    If the name is taken, the rule's object, vhost and broker patterns are appended as needed to make it unique.
+    If the name is taken, the rule's selection, vhost and broker are appended as needed to make it unique. A rule with
+    the same scope doesn't count, so that saving twice is refused.
     """
-    condition = describe_condition(
-        Rule(
-            kind=values["kind"].value,
-            measure=values["measure"],
-            above=values.get("above"),
-            below=values.get("below"),
-            states=values.get("is", []),
-            usual=values.get("usual", False),
-        )
-    )
+    condition = describe_condition(draft)
     name = f"{condition[:1].upper()}{condition[1:]}"
-    scope = {field: values[field] for field in ("object", "vhost", "broker")}
-    others = Rule.objects.exclude(**scope).exclude(pk=stored.pk if stored else 0)
-    parts = [format_display_name(part) for part in scope.values() if part] or ["all"]
+    others = Rule.objects.exclude(object=draft.object, vhost=draft.vhost, broker=draft.broker)
+    others = others.exclude(pk=stored.pk if stored and stored.pk else 0)
+    selection = draft.selection
+    selected = "".join(selection.include) if selection.is_one_pattern else selection.describe(f"{draft.kind}s")
+    parts = [format_display_name(part) for part in (selected, draft.vhost, draft.broker) if part] or ["all"]
     candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
     name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
     return name if len(name) <= 200 else f"{name[:199]}…"
+
+
+def format_labels(labels: Mapping[str, str]) -> str:
+    return "\n".join(f"{name}={value}" for name, value in labels.items())
+
+
+def parse_labels(text: str) -> dict[str, str]:
+    """Parse one `name=value` per line. Raises ValueError."""
+    labels: dict[str, str] = {}
+    for line in filter(str.strip, text.split("\n")):
+        name, _, value = (part.strip() for part in line.partition("="))
+        if not (name and value):
+            raise ValueError("Write one label per line, such as service=checkout.")
+        if name in labels:
+            raise ValueError(f"The label {name[:80]} is listed twice. Remove one.")
+        labels[name] = value
+    return labels

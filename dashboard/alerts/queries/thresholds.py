@@ -75,6 +75,7 @@ _SCALES = {
     "messages/min": ThresholdUnit("/min", default=60),
     "messages/s": ThresholdUnit("/s", default=10),
     "count/s": ThresholdUnit("/s", default=20),
+    "flag": ThresholdUnit(default=1),
 }
 
 # The scales for usual-range rules, by comparison direction.

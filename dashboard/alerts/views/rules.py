@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
+from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
 
 from brokers import clock
+from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
-from brokers.alerts.models import Channel, Rule
+from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.alerts.text.rule_descriptions import (
     describe_rule_scope,
@@ -24,10 +27,10 @@ from brokers.alerts.text.rule_descriptions import (
 )
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.units.patterns import escape_glob
+from brokers.units.patterns import escape_glob, format_pattern_list
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
-from dashboard.accounts.guards import require_role
-from dashboard.accounts.rights import Rights, Role, get_request_rights
+from dashboard.accounts.guards import require_global_admin, require_role
+from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.accounts.rule_access import (
     RuleAccess,
     get_visible_rule_or_404,
@@ -35,36 +38,56 @@ from dashboard.accounts.rule_access import (
     may_create_rules,
 )
 from dashboard.alerts.actions import rules as acting
+from dashboard.alerts.actions.channels import send_test_notification
+from dashboard.alerts.forms.channel import InlineChannelForm
 from dashboard.alerts.forms.rule import RuleForm
 from dashboard.alerts.forms.rule_values import clear_dependent_fields
+from dashboard.alerts.queries.rule_advice import has_fallback_channel, list_delivery_warnings, list_similar_rules
 from dashboard.alerts.queries.rule_backtest import SPANS, compute_backtest_summary
 from dashboard.alerts.queries.rule_chart import RuleChart
 from dashboard.alerts.queries.rule_preview import preview_rule
 from dashboard.alerts.queries.thresholds import round_up_to_nice_number
 from dashboard.alerts.views.rule_scope import EditorScope
 from dashboard.core.ids import parse_whole_number
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import redirect_with_full_page_load
 
 _SPAN = "7d"
 _SPANS = [(name, word) for name, (word, _, _) in SPANS.items()]
 
 
+@sensitive_post_parameters()
 @require_http_methods(["GET", "HEAD", "POST"])
-def new_rule(request: HttpRequest) -> HttpResponse:
-    """Create a rule. The query string can prefill `measure`, `kind`, `broker`, `vhost`, `object` and `above`."""
+def new_rule(request: HttpRequest, *, brief: bool = False) -> HttpResponse:
+    """Create a rule. The query string can prefill `measure`, `kind`, `broker`, `vhost`, `include` and `above`.
+
+    With `brief`, the form is a dialog that shows only the threshold, the channels and the backtest.
+    """
     access = _get_alert_rule_permissions(request)
-    if request.method == "POST":
-        return _save_rule(request, RuleForm(access, request.POST), None)
-    query, scope = _convert_names_to_glob_patterns(access, request.GET), EditorScope.from_request(request, access)
-    return _render_rule_form(request, RuleForm(access, _apply_defaults_for_new_rule(access, query, scope)), None)
+    if request.method != "POST":
+        query, scope = _convert_names_to_glob_patterns(access, request.GET), EditorScope.from_request(request, access)
+        return _Editor(request, RuleForm(access, _apply_defaults_for_new_rule(access, query, scope)), brief).render()
+    editor = _Editor(request, RuleForm(access, request.POST), brief, InlineChannelForm.from_data(request.POST))
+    # The dialog's "More options" button brings its values to the full form.
+    return editor.render() if "expand" in request.POST else editor.save()
 
 
+@sensitive_post_parameters()
 @require_http_methods(["GET", "HEAD", "POST"])
 def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     access = _get_alert_rule_permissions(request)
     rule = get_visible_rule_or_404(access, rule_id)
-    if request.method == "POST":
-        return _save_rule(request, RuleForm(access, request.POST, rule), rule)
-    return _render_rule_form(request, RuleForm(access, stored=rule), rule)
+    if request.method != "POST":
+        return _Editor(request, RuleForm(access, stored=rule)).render()
+    form = RuleForm(access, request.POST, rule)
+    editor = _Editor(request, form, new_channel=InlineChannelForm.from_data(request.POST))
+    if _has_edit_conflict(request, form, rule):
+        return editor.render(
+            f"{rule.changed_by or 'Another user'} changed this rule while you were editing, so nothing was saved. "
+            f"The rule is now {describe_rule_settings(rule)}. Save again to overwrite it with your version.",
+            status=422,
+        )
+    return editor.save()
 
 
 def _get_alert_rule_permissions(request: HttpRequest) -> RuleAccess:
@@ -102,26 +125,76 @@ def _convert_names_to_glob_patterns(access: RuleAccess, query: QueryDict) -> Que
     vhost, name = query.get("vhost", ""), query.get("object", "")
     fields["vhost"] = escape_glob(vhost)
     # For a vhost, chart links pass its name in `vhost`.
-    fields["object"] = escape_glob(vhost if query.get("kind") == Kind.VHOST else name)
+    fields["include"] = format_pattern_list([escape_glob(vhost if query.get("kind") == Kind.VHOST else name)])
     return fields
 
 
-def _save_rule(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpResponse:
-    if rule is not None and _has_edit_conflict(request, form, rule):
-        problem = (
-            f"{rule.changed_by or 'Another user'} changed this rule while you were editing, so nothing was saved. "
-            f"The rule is now {describe_rule_settings(rule)}. Save again to overwrite it with your version."
-        )
-        return _render_rule_form(request, form, rule, status=422, problem=problem)
-    if form.document is None:
-        return _render_rule_form(request, form, rule, status=422)
-    try:
-        acting.save_rule(get_request_actor(request), form.document, rule)
-    except ActionRefusedError as error:
-        return _render_rule_form(request, form, rule, status=422, problem=str(error))
-    for warning in list_rule_warnings(form.document):
-        messages.warning(request, f"Saved “{form.document.name}”. {warning}")
-    return redirect(EditorScope.from_request(request, form.access, form.rule).list_url)
+@dataclass
+class _Editor:
+    """Renders and saves a rule form, together with the channel that is being added in it."""
+
+    request: HttpRequest
+    form: RuleForm
+    brief: bool = False
+    new_channel: InlineChannelForm | None = None
+
+    @property
+    def stored(self) -> Rule | None:
+        return None if self.form.is_new else self.form.stored
+
+    def save(self) -> HttpResponse:
+        request = self.request
+        if self.form.document is None or not self._add_channel():
+            return self.render(status=422)
+        warnings = self.form.list_warnings()
+        try:
+            rule = acting.save_rule(get_request_actor(request), self.form.document, self.stored)
+        except ActionRefusedError as error:
+            return self.render(str(error), status=422)
+        warnings += list_delivery_warnings(self.form.access.rights, rule)
+        if warnings:
+            messages.warning(request, " ".join([f"Saved “{rule.name}”.", *warnings]))
+        elif self.brief:
+            messages.success(request, f"Saved “{rule.name}”.")
+        list_url = EditorScope.from_request(request, self.form.access, rule).list_url
+        return redirect_with_full_page_load(request, get_dialog_parent_url(request) or list_url)
+
+    def _add_channel(self) -> bool:
+        """Save the new channel, if any, and select it in the rule form. Return False if the channel is invalid."""
+        if (form := self.new_channel) is None:
+            return True
+        actor = get_request_actor(self.request)
+        if not (form.is_valid() and form.save(actor) and form.channel):
+            return False
+        # A failure is stored in the channel, and reported with the rule's other warnings.
+        if form.cleaned_data["send_test"] and send_test_notification(actor, form.channel).is_delivered:
+            messages.success(self.request, f"Sent a test notification to {form.channel.name}.")
+        data = self.request.POST.copy()
+        data.appendlist("notify", form.channel.name)
+        self.form, self.new_channel = RuleForm(self.form.access, data, self.stored), None
+        return True
+
+    def render(self, problem: str = "", *, status: int = 200) -> HttpResponse:
+        form, access = self.form, self.form.access
+        may_create = may_create_rules(access.rights)
+        if self.brief and form.rule:
+            may_create = access.has_role_on_rule(Role.OPERATOR, form.rule)
+        context = {
+            "form": form,
+            "stored": self.stored,
+            "brief": self.brief,
+            "save_url": self.request.path if self.stored else reverse("pages:alert_rule_new"),
+            "list_url": EditorScope.from_request(self.request, access).list_url,
+            "problem": problem or " ".join(map(str, form.non_field_errors())),
+            "channels": list_selectable_channels(access.rights, self.stored),
+            "has_fallback": has_fallback_channel(),
+            "channel_kinds": KINDS.values(),
+            "new_channel": self.new_channel,
+            "may_change": access.may_edit(self.stored) if self.stored else may_create,
+            **_build_preview_context(form),
+        }
+        template = "alerts/rule_dialog.html" if self.brief else "alerts/rule.html"
+        return render(self.request, template, context, status=status)
 
 
 def _has_edit_conflict(request: HttpRequest, form: RuleForm, rule: Rule) -> bool:
@@ -135,32 +208,25 @@ def _has_edit_conflict(request: HttpRequest, form: RuleForm, rule: Rule) -> bool
     return form.document is None or dump_rule_document(form.document) != dump_rule_document(rule_to_document(rule))
 
 
-def _render_rule_form(
-    request: HttpRequest, form: RuleForm, rule: Rule | None, *, status: int = 200, problem: str = ""
-) -> HttpResponse:
-    rights = get_request_rights(request)
-    context = {
-        "form": form,
-        "stored": rule,
-        "list_url": EditorScope.from_request(request, form.access).list_url,
-        "problem": problem or " ".join(map(str, form.non_field_errors())),
-        **_build_channel_context(rights, rule),
-        "may_change": form.access.may_edit(rule) if rule else may_create_rules(rights),
-        **_build_preview_context(form),
-    }
-    return render(request, "alerts/rule.html", context, status=status)
+def _read_edited_form(request: HttpRequest, params: QueryDict) -> RuleForm:
+    access, rule_id = _get_alert_rule_permissions(request), parse_whole_number(params.get("rule"))
+    return RuleForm(access, params, get_visible_rule_or_404(access, rule_id) if rule_id else None)
 
 
-def _build_channel_context(rights: Rights, rule: Rule | None) -> dict[str, object]:
-    has_fallback = Channel.objects.filter(enabled=True, fallback=True).exists()
-    return {"channels": list_selectable_channels(rights, rule), "has_fallback": has_fallback}
+@require_safe
+@require_global_admin
+def render_new_channel_fields(request: HttpRequest) -> HttpResponse:
+    """Render the fields for the channel type that the user selected in the rule form."""
+    form = InlineChannelForm.from_data(request.GET, is_submitted=False)
+    return render(request, "alerts/rule_channel_fields.html", {"new_channel": form})
 
 
 @require_safe
 def rule_preview_fragment(request: HttpRequest) -> HttpResponse:
     """Render a preview of the rule being edited: which objects it matches, and whether it would fire now."""
-    form = RuleForm(_get_alert_rule_permissions(request), request.GET)
-    return render(request, "alerts/rule_now.html", {"form": form, "swaps": True, **_build_preview_context(form)})
+    form = _read_edited_form(request, request.GET)
+    context = {"form": form, "swaps": True, "brief": "brief" in request.GET}
+    return render(request, "alerts/rule_now.html", context | _build_preview_context(form))
 
 
 def _build_preview_context(form: RuleForm) -> dict[str, object]:
@@ -168,7 +234,8 @@ def _build_preview_context(form: RuleForm) -> dict[str, object]:
     if rule is None or form.document is None:
         return {"now": None}
     return {
-        "warnings": list_rule_warnings(form.document),
+        "warnings": form.list_warnings(),
+        "similar": list_similar_rules(form.access, rule) if form.is_new else [],
         "now": preview_rule(rule, form.access.brokers.values(), clock.now_ms()),
         "fires": format_rule_condition(rule),
         "watches": describe_rule_scope(rule),
@@ -182,10 +249,8 @@ def render_rule_condition_fields(request: HttpRequest) -> HttpResponse:
     if "could_recur" not in fields:
         fields["mute_recurring"] = "on"
     kind_changed = request.headers.get("HX-Trigger-Name") == "object_type"
-    access, rule_id = _get_alert_rule_permissions(request), parse_whole_number(fields.get("rule"))
-    stored = get_visible_rule_or_404(access, rule_id) if rule_id else None
-    context = {"form": RuleForm(access, fields), "swaps": True, "kind_changed": kind_changed}
-    context |= _build_channel_context(access.rights, stored)
+    context = {"form": _read_edited_form(request, fields), "swaps": True, "kind_changed": kind_changed}
+    context["brief"] = "brief" in fields
     answer = render(request, "alerts/rule_measure.html", context)
     return trigger_client_event(answer, "warren:compared", after="settle")
 
@@ -194,10 +259,11 @@ def render_rule_condition_fields(request: HttpRequest) -> HttpResponse:
 def backtest_rule(request: HttpRequest) -> HttpResponse:
     """Show when the edited rule would have fired in the past. The `span` parameter selects the period."""
     rights = get_request_rights(request)
-    form, span = RuleForm(_get_alert_rule_permissions(request), request.GET), request.GET.get("span", "")
+    form, span = _read_edited_form(request, request.GET), request.GET.get("span", "")
     rule = form.rule
     span = span if span in SPANS else _SPAN
     context = {"form": form, "rule": rule, "span": span, "spans": _SPANS, "past": None}
+    context["brief"] = "brief" in request.GET
     if rule is None or (form.kind, form.measure) in PROBLEMS:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
     brokers = list(form.access.brokers.values())
@@ -237,12 +303,14 @@ def new_rule_from_template(request: HttpRequest, number: int) -> HttpResponse:
         raise Http404("There is no such template.")
     access, rule = _get_alert_rule_permissions(request), document_to_rule(NUMBERED_TEMPLATES[number].document)
     rule = EditorScope.from_request(request, access, rule).narrow(rule)
-    return _render_rule_form(request, RuleForm(access, stored=rule), None)
+    return _Editor(request, RuleForm(access, stored=rule)).render()
 
 
 urlpatterns: list[URLPattern] = [
     path("alerts/rules/new", new_rule, name="alert_rule_new"),
     path("alerts/rules/new/<id:number>", new_rule_from_template, name="alert_rule_from"),
+    path("alerts/rules/threshold", new_rule, {"brief": True}, name="alert_rule_dialog"),
+    path("alerts/rules/channel", render_new_channel_fields, name="alert_rule_channel"),
     path("alerts/rules/now", rule_preview_fragment, name="alert_rule_now"),
     path("alerts/rules/compare", render_rule_condition_fields, name="alert_rule_compare"),
     path("alerts/rules/past", backtest_rule, name="alert_rule_past"),

@@ -130,14 +130,14 @@ class Minutes(_Field):
     `default_ms`.
     """
 
-    def __init__(self, *args: Any, default_ms: int, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, default_ms: int | None, **kwargs: Any) -> None:
         super().__init__(*args, **{"hint": _MINUTES_HINT, "example": self.prepare_value(default_ms), **kwargs})
         self.default_ms = default_ms
 
     def prepare_value(self, value: Any) -> Any:
         return format_rule_duration(value) if isinstance(value, int) else value
 
-    def to_python(self, value: Any) -> int:
+    def to_python(self, value: Any) -> int | None:
         """Parse the duration into milliseconds."""
         text = (value or "").strip()
         try:

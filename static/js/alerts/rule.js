@@ -5,7 +5,7 @@ const getSlider = () => document.querySelector("[data-threshold]");
 
 function setThreshold(value) {
   const slider = getSlider();
-  const line = document.querySelector(".plot-threshold");
+  const line = document.querySelector("#rule-past .plot-threshold");
   const { min, max } = slider;
   const fraction = (Number(value) - Number(min)) / (Number(max) - Number(min));
   line.style.top = `${100 * (1 - fraction)}%`;
@@ -21,7 +21,8 @@ function dispatchChange() {
 
 // A rule without a name is named after its condition.
 document.addEventListener("htmx:afterSettle", () => {
-  document.querySelector('#rule-form [name="name"]').placeholder = document.getElementById("rule-says").dataset.name;
+  const [field, preview] = ['#rule-form [name="name"]', "#rule-says"].map((one) => document.querySelector(one));
+  if (field && preview) field.placeholder = preview.dataset.name;
 });
 
 document.addEventListener("input", ({ target }) => {
@@ -39,7 +40,7 @@ document.addEventListener(
 );
 
 document.addEventListener("pointerdown", (event) => {
-  const line = event.target.closest?.(".plot-threshold");
+  const line = event.target.closest?.("#rule-past .plot-threshold");
   const slider = getSlider();
   if (!line || !slider) return;
   event.preventDefault();

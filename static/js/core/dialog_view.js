@@ -108,7 +108,7 @@ function focusFirst() {
   const fields = findVisible(FIELDS);
   const [target] = [
     ...findVisible("[aria-invalid=true]"),
-    ...findVisible("[autofocus], [data-must-equal]"),
+    ...findVisible("[autofocus], [data-must-equal], [data-first-field] input:not([type=hidden])"),
     ...fields.filter((field) => !field.value),
     ...fields,
     ...findVisible(".dialog__f .btn--primary:enabled"),
@@ -117,6 +117,8 @@ function focusFirst() {
   ];
   // A tall dialog must open at its top, which names what the action applies to.
   target.focus({ preventScroll: !target.matches("input, textarea, [aria-invalid=true]") });
+  // Typing replaces the suggested value.
+  if (target.closest("[data-first-field]")) target.select();
   dialog.querySelector("[role=alert]")?.scrollIntoView({ block: "nearest" });
 }
 

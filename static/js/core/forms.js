@@ -21,7 +21,7 @@ document.addEventListener("htmx:beforeSwap", (event) => {
 document.addEventListener("input", ({ target }) => {
   if (target.getAttribute?.("aria-invalid") !== "true" || !target.closest("form[data-keeps-typed]")) return;
   target.removeAttribute("aria-invalid");
-  target.closest(".field").querySelector(".err")?.remove();
+  target.closest(".field")?.querySelector(".err")?.remove();
 });
 
 // In these forms an empty selection would mean "all", so require a selection. The server checks this too.

@@ -146,8 +146,8 @@ def test_rule_without_a_channel_shows_a_warning(shop, admin):
     make_webhook("team")
     assert "No channel" in get_page_text(admin.get("/alerts/rules"))
     form = admin.get("/alerts/rules/new")
-    assert "no notification channel, nobody is notified" in get_page_text(form)
-    assert 'href="/settings/notifications/new"' in form.text
+    assert "Without a channel, nobody is notified" in get_page_text(form)
+    assert "Add a channel" in form.text
     make_webhook("on-call", fallback=True)
     assert "No channel" not in get_page_text(admin.get("/alerts/rules"))
 
