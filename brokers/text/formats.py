@@ -79,7 +79,7 @@ def format_percent(share: float) -> str:
     if share == 0:
         return "0%"
     # A small round number, such as a threshold of 0.05%, would be changed too much by rounding.
-    if 0 < hundredths < 10 and math.isclose(hundredths, exact := round(hundredths, 4)) and exact != round(exact, 1):
+    if 0 < hundredths < 5 and math.isclose(hundredths, exact := round(hundredths, 4)) and exact != round(exact, 1):
         return f"{exact:g}%"
     if 0 < hundredths < 0.05:
         return "<0.1%"

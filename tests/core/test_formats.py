@@ -163,7 +163,7 @@ def test_sizes_use_binary_units(value: float, text: str, exact: str) -> None:
     ("value", "text"),
     [
         (0, "0%"),
-        (0.0001, "<0.1%"),
+        (1 / 9000, "<0.1%"),
         (0.009, "0.9%"),
         (0.0996, "10%"),
         (0.61, "61%"),

@@ -58,7 +58,6 @@ _PREDICT = {"": "None", "1h": "Value in 1 h", "6h": "Value in 6 h", "1d": "Value
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 # The document's fields that have another name in the form.
 _FORM_NAMES = {"object": "include", "above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
-_ON_MISSING = {"": "Default: fire if a single named queue is gone", **dict(OnMissing.choices)}
 # A rate is measured over about 10 seconds, so without a window every burst or pause would cross the threshold.
 _RATE_UNITS, _RATE_WINDOW = {"messages/s", "count/s"}, "5m"
 # The fields that previews send in their URL. A new channel's fields have secrets.
@@ -142,9 +141,11 @@ class RuleForm(SelectionForm):
             ),
             "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
             "for": fields.Minutes(default_ms=0, hint="A number without a unit is minutes.", attrs={"class": "grow"}),
-            "on_missing": fields.OpenChoice("Missing data", choices=_ON_MISSING if self.is_new else OnMissing.choices),
+            "on_missing": fields.OpenChoice("Missing data", choices=self._list_missing_data_choices()),
         }
         self.fields["include"].label = f"{self.kind.capitalize()}s"
+        if self.kind is not Kind.QUEUE:
+            self.fields["include"].widget.attrs["placeholder"] = "All"
         if unit == "flag":
             # The sum of a flag is a count, which has a threshold.
             self.fields["sum"].widget.attrs |= _MEASURE_ATTRS
@@ -196,6 +197,11 @@ class RuleForm(SelectionForm):
     @property
     def is_vhost_field_visible(self) -> bool:
         return self.kind in {Kind.QUEUE, Kind.EXCHANGE} or (self.kind is Kind.VHOST and bool(self["vhost"].value()))
+
+    def _list_missing_data_choices(self) -> list[tuple[str, str]]:
+        """A new rule for queues also has an empty choice, which follows the selection as the user types."""
+        has_default = self.is_new and self.kind is Kind.QUEUE
+        return [*([("", "Default: fire if the only queue is gone")] if has_default else []), *OnMissing.choices]
 
     def _apply_defaults(self, params: QueryDict) -> QueryDict:
         """Return the query parameters as form values, with defaults for the missing fields.

@@ -16,8 +16,8 @@ NAME = "pay,in*"
 
 
 @pytest.fixture
-def shop():
-    broker = make_broker("shop")
+def shop(refusing_url):
+    broker = make_broker("shop", management_url=refusing_url)
     queues = [snapshot_queue(vhost, name, ready=9) for vhost in ("v", "hr") for name in (NAME, "pay", "in")]
     append_snapshot(broker, {Kind.QUEUE: queues})
     return broker
