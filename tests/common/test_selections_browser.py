@@ -58,10 +58,8 @@ def test_every_form_shows_the_same_matches(
     dialog.get_by_label("Vhost").fill(vhost)
     expect(type_selection(dialog)).to_have_text(MATCHES)
     assert find_axe_violations(page) == []
-    # SHOT silence
     dialog.locator("[name=include]").fill("billing, ^orders")
     expect(dialog.locator(".selection__matches")).to_contain_text('not regular expressions. Use "orders*".')
-    # SHOT silence-warning
 
     page.goto(f"{url}/settings/teams")
     page.get_by_role("link", name="Add team…").first.click()
@@ -70,10 +68,8 @@ def test_every_form_shows_the_same_matches(
     page.get_by_role("link", name="Add pattern…").click()
     dialog.get_by_label("Vhost").fill(vhost)
     expect(type_selection(dialog)).to_have_text(MATCHES)
-    # SHOT team-form
     dialog.get_by_role("button", name="Add pattern").click()
     expect(page.get_by_role("link", name="2 queues")).to_be_visible()
-    # SHOT team
     page.get_by_role("link", name="Delete…").click()
     dialog.get_by_role("button", name="Delete team").click()
     expect(page.get_by_text("Deleted the team")).to_be_visible()
@@ -82,32 +78,26 @@ def test_every_form_shows_the_same_matches(
     page.get_by_role("link", name="Add rule…").click()
     dialog.get_by_label("Vhost").fill(vhost)
     expect(dialog.locator(".selection__matches")).to_have_text("Matches 1 dead-letter queue: orders.parked")
-    # SHOT scan
 
     page.goto(f"{url}/charts?list=new")
     form = page.locator("form.explore-form").filter(has_text="Rank by")
     form.get_by_label("Objects").select_option(f"queue:1:{vhost}")
     expect(type_selection(form)).to_have_text(MATCHES)
-    # SHOT chart-form
     form.get_by_role("button", name="Add list").click()
     expect(page.get_by_text("work queues orders*, billing except *.test")).to_be_visible()
-    # SHOT chart
 
     page.goto(f"{url}/brokers/1/queues?vhost={vhost}")
-    # SHOT list-plain
     page.get_by_role("button", name="Name patterns").click()
     expect(type_selection(page.get_by_role("search", name="Filter queues"))).to_have_text(MATCHES)
     expect(page.get_by_role("link", name="Work queues orders*, billing except *.test")).to_be_visible()
     rows = page.locator("#queues-table tbody tr")
     expect(rows).to_have_count(2)
     assert find_axe_violations(page) == []
-    # SHOT list
     page.keyboard.press("Escape")
     rows.first.get_by_role("checkbox").check()
     page.get_by_label("Include all matches on all pages").check()
     page.locator("#queues-chosen").get_by_role("button", name="Delete").click()
     expect(dialog).to_contain_text("2 queues")
-    # SHOT bulk
     for field in dialog.get_by_role("textbox").all():
         field.fill(field.get_attribute("data-must-equal") or "")
     dialog.get_by_role("button", name="Delete").click()
