@@ -53,7 +53,7 @@ def create_silence(
         reason=reason, ends_ms=ends_ms, starts_ms=starts_ms, broker=broker, vhost=vhost, selection=selection
     )
     now = clock.now_ms()
-    return Silence.objects.create(
+    silence = Silence(
         reason=reason.strip(),
         created_by=by_whom[:150],
         created_ms=now,
@@ -62,13 +62,15 @@ def create_silence(
         rule=rule,
         broker=broker,
         vhost=vhost,
-        selection=selection,
         fault=fault,
         title=title,
         severity=severity,
         kind="queue" if selection.is_queues_only else kind,
         names=None if names is None else list(names),
     )
+    silence.selection = selection
+    silence.save()
+    return silence
 
 
 def validate_silence(

@@ -126,7 +126,7 @@ class Owners:
         if not self.teams:
             return None, None
         team, pattern = self._find_team_by_assignment_or_pattern(broker, vhost, name)
-        owned_by = team and (OwnedBy.PATTERN if pattern else OwnedBy.ASSIGNMENT)
+        owned_by = (OwnedBy.PATTERN if pattern else OwnedBy.ASSIGNMENT) if team else None
         is_exact = pattern.is_exact if pattern else team is not None
         inherited = None if is_exact else self._find_owner_of_dead_letter_sources(broker, vhost, name)
         return (inherited, OwnedBy.SOURCE_QUEUES) if inherited and inherited is not team else (team, owned_by)

@@ -46,7 +46,7 @@ def format_pattern_list(patterns: Iterable[str]) -> str:
     """Return the text for a form field, which `parse_pattern_list` reads as patterns with the same meaning."""
     # An unclosed bracket could be closed by a later pattern.
     escaped = (_replace_tokens(pattern, {",": "[,]", "[": "[[]"}) for pattern in patterns)
-    visible = (pattern.translate(str.maketrans(_TO_SYMBOL)) for pattern in escaped)
+    visible = ("".join(_TO_SYMBOL.get(char, char) for char in pattern) for pattern in escaped)
     return ", ".join(re.sub(r"\A\s|\s\Z", r"[\g<0>]", pattern) for pattern in visible)
 
 

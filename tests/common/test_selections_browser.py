@@ -35,7 +35,9 @@ def type_selection(form: Locator) -> Locator:
     form.locator("[name=include]").fill("orders*, billing")
     form.get_by_label("Except").fill("*.test")
     form.get_by_label("Skip dead-letter, retry and temporary queues").check()
-    return form.locator(".selection__matches")
+    matches = form.locator(".selection__matches")
+    matches.scroll_into_view_if_needed()
+    return matches
 
 
 def test_every_form_shows_the_same_matches(

@@ -31,7 +31,7 @@ class SilenceForm(SelectionForm):
         super().__init__(data)
         self.rights = rights
         self.fields["include"].label = "Queues, exchanges or nodes"
-        self.fields["exclude"].help_text = "Without names above, the silence then covers only queues."
+        self.fields["exclude"].help_text = "With exclusions but no names, the silence covers only queues."
         self.fields["work_queues_only"].help_text = "The silence then covers only queues, not nodes or brokers."
         operated = {scope.broker_id for scope in rights.scopes if scope.role >= Role.OPERATOR}
         self.brokers = [("", "All brokers")] if rights.has_role(Role.OPERATOR) else []

@@ -69,6 +69,8 @@ def test_cli_fetches_every_page_of_a_list(warren, monkeypatch, tmp_path):
     assert "prod has no current data" in warning
     for column in ("name", "unacked", "consumers", "lag"):
         assert len(json.loads(warren("queues", "prod", "--backlog", "--sort", column, "--json")[1])) == 2
+    selection = "--include", "a,b*", "--include", "c", "--exclude", "b*", "--work-queues-only"
+    assert [queue["name"] for queue in json.loads(warren("queues", "prod", *selection, "--json")[1])] == ["a", "c"]
     assert warren("queues", "test") == (1, "", "There is no broker named test. Available brokers: prod.\n")
     assert json.loads(warren("problems", "prod", "--json")[1]) == []
     assert warren("problems", "prod") == (0, "", "No problems found.\n")
