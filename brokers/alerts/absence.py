@@ -16,7 +16,7 @@ from django.db.models import Q
 from brokers.alerts.compiled_rule import CompiledRule
 from brokers.alerts.models import OnMissing
 from brokers.alerts.selection import FOREVER_MS, RULE_SLOT, RemovedObjects, RuleScope, build_scope_matcher
-from brokers.alerts.state_machine import Slots
+from brokers.alerts.state_machine import ActiveAlerts, Missing, Slots
 from brokers.metrics.read import read_metrics_by_object
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection
@@ -42,7 +42,9 @@ class AbsenceFinder:
     _unmatched: dict[RuleScope, list[RuleScope]] = field(default_factory=dict)
     _last_deleted: dict[RuleScope, KnownObject | None] = field(default_factory=dict)
 
-    def find_absences(self, rule: CompiledRule, slots: Slots, directory: ObjectIndex) -> RemovedObjects | None:
+    def find_absences(
+        self, rule: CompiledRule, slots: Slots, directory: ObjectIndex, active: ActiveAlerts
+    ) -> RemovedObjects | None:
         """Return the objects to fire for, or None. `slots` has the existing objects that the rule matches."""
         if not rule.condition.fires_if_gone or rule.scope.kind is Kind.BROKER:
             return None
@@ -54,6 +56,10 @@ class AbsenceFinder:
         if rule.scope not in self._unmatched:
             self._unmatched[rule.scope] = list(self._iter_unmatched(rule.scope, slots, directory))
         deleted = [self._last_deleted[part] for part in self._unmatched[rule.scope]]
+        if None in deleted and len(earlier := np.setdiff1d(active.slots[active.missing == Missing.GONE], slots)):
+            # Warren purges its record of a deleted object after a while, which doesn't bring the object back.
+            kept = [(slot, 0, FOREVER_MS) for slot in earlier.tolist()]
+            return _build_absences(rule, kept + _list_lasting_periods(rule, list(filter(None, deleted))))
         return _build_absences(rule, _list_lasting_periods(rule, deleted))
 
     def _iter_unmatched(self, scope: RuleScope, slots: Slots, directory: ObjectIndex) -> Iterator[RuleScope]:

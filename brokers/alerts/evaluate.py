@@ -143,7 +143,7 @@ def _prefetch_metrics(rules: Sequence[CompiledRule], reader: RuleSampleReader, o
     chosen = [(rule, selections.get_matching_object_ids(rule.scope, objects)) for rule in rules]
     if any(rule.measure != STALENESS for rule in rules):
         # It is out of the cache while in use, so that no other thread sees it, and a failure discards it.
-        reader.aggregator = _aggregators.pop(reader.broker_id, None) or Aggregator()
+        reader.aggregator = _aggregators.pop(reader.broker_id, Aggregator())
         reader.prefetch_metrics(chosen)
         _aggregators[reader.broker_id] = reader.aggregator
     return sum(len(merge_object_ids(slots for rule, slots in chosen if rule.scope.kind is kind)) for kind in Kind)
@@ -160,7 +160,7 @@ def _evaluate_rule(
         return _RuleResult(before, error=str(error))
     removed = selections.get_removed_objects(rule.scope.kind, objects)
     gone = add_out_of_scope_objects(removed, before.slots, moments.slots)
-    absent = _absences[reader.broker_id].find_absences(rule, slots, objects)
+    absent = _absences[reader.broker_id].find_absences(rule, slots, objects, before)
     active, changes = evaluate_samples(rule, moments, before, gone, absent)
     return _RuleResult(active, changes, moments.last_known_value_at_ms)
 

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.condition import Values
+from brokers.alerts.condition import Flags, Values
 from brokers.alerts.state_machine import Slots, look_up_values_by_id
 
 # The window starts at the nearest checkpoint. Many objects get fewer checkpoints, which bounds the memory.
@@ -47,7 +47,7 @@ class MovingAverage:
     def __init__(self, window_ms: int, slots: Slots, inputs: int = 1) -> None:
         self.window_ms = window_ms
         self._now = _Totals(0, slots, np.zeros((inputs, len(slots))), np.zeros(len(slots), np.uint32))
-        self._was_known = np.zeros(len(slots), np.bool_)
+        self._was_known: Flags = np.zeros(len(slots), np.bool_)
         self._added_ms = np.zeros(len(slots), np.int64)
         self._checkpoints: deque[_Totals] = deque()
 
@@ -68,7 +68,7 @@ class MovingAverage:
     def add_sample(self, at_ms: int, values: Values) -> Values:
         """Add a newer sample, and return the averages. Both have a row per input and a column per object."""
         now = self._now
-        is_known = ~np.isnan(values).any(axis=0)
+        is_known = np.asarray(~np.isnan(values).any(axis=0))
         counts = is_known & self._was_known
         elapsed_ms = min(at_ms - now.at_ms, self.window_ms)
         self._now = now = _Totals(

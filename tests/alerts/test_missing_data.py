@@ -11,6 +11,7 @@ from brokers.alerts.models import Alert, Watch
 from brokers.alerts.text import words
 from brokers.by_broker import clear_broker_caches
 from brokers.registry import slots
+from brokers.registry.models import BrokerObject
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
@@ -57,6 +58,17 @@ def test_deleted_queue_fires_and_resolves_when_it_is_back(restarts):
     alert.refresh_from_db()
     assert words.describe_resolved_alert(alert).endswith("a matching queue exists again")
     assert [(one.fired_ms, one.ended_ms) for one in backtest(rule, broker, 10)] == [(alert.fired_ms, alert.ended_ms)]
+
+
+def test_alert_outlasts_the_record_of_its_deleted_queue():
+    broker = make_broker()
+    declare(broker, ["other", "shipping"])
+    make_rule(object="shipping", on_missing="fire_if_gone", **NO_CONSUMERS)
+    set_gone(broker, 1, 1)
+    run_polls(broker, range(1, 5), [1])
+    BrokerObject.objects.filter(name="shipping").delete()
+    run_polls(broker, range(5, 8), [1])
+    assert Alert.objects.get().state == "firing"
 
 
 def test_default_ignores_a_deleted_queue():
