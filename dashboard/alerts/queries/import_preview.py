@@ -11,6 +11,7 @@ from brokers.alerts.models import Rule
 from brokers.alerts.prometheus.result import Conversion
 from brokers.alerts.rules_file import Difference
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
+from brokers.text.formats import format_duration
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,7 @@ class ImportRow:
     rule: Rule
     scope: str
     condition: ConditionText
+    options: list[str]
     is_new: bool
     changes: Mapping[str, tuple[object, object]]
     source: Conversion | None
@@ -34,6 +36,7 @@ def build_import_rows(file: ImportFile, diff: Difference) -> list[ImportRow]:
             rule,
             describe_rule_scope(rule),
             format_rule_condition(rule),
+            _list_options(rule),
             rule.name in added,
             changes.get(rule.name, {}),
             sources.get(rule.name),
@@ -41,3 +44,8 @@ def build_import_rows(file: ImportFile, diff: Difference) -> list[ImportRow]:
         for rule in map(document_to_rule, file.documents)
     )
     return sorted(rows, key=lambda row: (not row.changes, not row.is_new))
+
+
+def _list_options(rule: Rule) -> list[str]:
+    delay = [f"Resolves after {format_duration(rule.resolve_after_ms / 1000)}"] if rule.resolve_after_ms else []
+    return [*delay, *(f"{name}={value}" for name, value in rule.labels.items())]

@@ -123,6 +123,16 @@ def test_page_previews_and_then_imports():
     assert "No changes." in form.press("Preview", text=TEXT).text
 
 
+def test_page_shows_the_window_sum_selection_and_labels():
+    expression = 'sum(rate(rabbitmq_queue_messages_ack_total{queue!="a"}[5m])) < 1'
+    text = json.dumps({"alert": "A", "expr": expression, "keep_firing_for": "3m", "labels": {"team": "shop"}})
+    preview = Page.open(signed_in(make_user("ada", Role.ADMINISTRATOR)), URL).press("Preview", text=text)
+    for expected in ("5 min", "except a", "Resolves after 3 min · team=shop"):
+        assert expected in preview.text
+    preview.press("Import 1 rule")
+    assert Rule.objects.values_list("sum", "window_ms", "labels").get() == (True, 300_000, {"team": "shop"})
+
+
 def test_page_asks_again_if_the_preview_is_outdated():
     form = Page.open(signed_in(make_user("ada", Role.ADMINISTRATOR)), URL)
     preview = form.press("Preview", text="{name: A, measure: ready, above: 77}")
