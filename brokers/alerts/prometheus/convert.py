@@ -27,7 +27,7 @@ from brokers.units.durations import parse_duration_seconds
 
 _TIME_LIMIT_S: Final = 20
 _MOST_VARIANTS: Final = 20
-_OUTAGE_NOTE: Final = "Fires when the cluster doesn't respond to Warren, whatever Prometheus or an exporter sees."
+_OUTAGE_NOTE: Final = "An outage means that the cluster doesn't respond to Warren, whatever Prometheus sees."
 
 
 def convert_rules(sources: Sequence[SourceRule], broker: str = "") -> list[Conversion]:

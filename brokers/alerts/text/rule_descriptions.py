@@ -58,7 +58,8 @@ def format_rule_condition(rule: Rule) -> ConditionText:
     """Return an alert rule's condition in short form, such as `Consumer lag > 30 min`."""
     seconds = rule.for_ms / 1000
     if rule.measure == STALENESS:
-        return ConditionText("No response from broker", formats.format_duration((rule.above or 0) + seconds))
+        seconds += rule.above or 0
+        return ConditionText("No response from broker", formats.format_duration(seconds) if seconds else "")
     test = _get_problem_title(rule) or (_format_comparison(rule) if _has_threshold(rule) else describe_condition(rule))
     test += _describe_missing_option(rule)
     return ConditionText(

@@ -244,7 +244,8 @@ def format_metric_value(rule: Rule, value: float) -> str:
         case "messages/min":
             return f"{formats.format_signed_change(value)}/min"
         case "messages/s" | "count/s":
-            return f"{formats.format_rate(value)}/s"
+            # A threshold on a long average can be a few events an hour.
+            return f"{value:.6f}".rstrip("0") + "/s" if 1e-6 <= value < 0.01 else f"{formats.format_rate(value)}/s"
         case "offsets":
             return f"{formats.format_count(value)} messages"
     return format_number(float(f"{value:g}")) if abs(value) < 1000 and value % 1 else formats.format_count(value)

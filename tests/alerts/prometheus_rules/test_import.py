@@ -124,10 +124,10 @@ def test_page_previews_and_then_imports():
 
 
 def test_page_shows_the_window_sum_selection_and_labels():
-    expression = 'sum(rate(rabbitmq_queue_messages_ack_total{queue!="a"}[5m])) < 1'
+    expression = 'sum(rate(rabbitmq_queue_messages_ack_total{queue!="a"}[5m])) == 0'
     text = json.dumps({"alert": "A", "expr": expression, "keep_firing_for": "3m", "labels": {"team": "shop"}})
     preview = Page.open(signed_in(make_user("ada", Role.ADMINISTRATOR)), URL).press("Preview", text=text)
-    for expected in ("5 min", "except a", "Resolves after 3 min · team=shop"):
+    for expected in ("(5 min average) < 0.00167/s", "except a", "Resolves after 3 min · team=shop"):
         assert expected in preview.text
     preview.press("Import 1 rule")
     assert Rule.objects.values_list("sum", "window_ms", "labels").get() == (True, 300_000, {"team": "shop"})
