@@ -262,7 +262,7 @@ def backtest_rule(request: HttpRequest) -> HttpResponse:
     form, span = _read_edited_form(request, request.GET), request.GET.get("span", "")
     rule = form.rule
     span = span if span in SPANS else _SPAN
-    context = {"form": form, "rule": rule, "span": span, "spans": _SPANS, "past": None}
+    context: dict[str, object] = {"form": form, "rule": rule, "span": span, "spans": _SPANS, "past": None}
     context["brief"] = "brief" in request.GET
     if rule is None or (form.kind, form.measure) in PROBLEMS:
         return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
