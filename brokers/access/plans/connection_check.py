@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from brokers import clock
-from brokers.access.models import Plan, StepOutcome
+from brokers.access.models import Plan, PlanStep, StepOutcome
 from brokers.access.plans.connections import (
     AffectedConnection,
     fetch_affected_connections,
@@ -89,19 +89,29 @@ def load_connection_check(plan: Plan) -> ConnectionCheck | None:
     return msgspec.convert(plan.connection_check, ConnectionCheck) if plan.connection_check else None
 
 
-def fetch_still_open(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:
-    """Return those of `connections` that are open now. Raises BrokerError."""
-    if not connections:
+def fetch_connections_left_open(plan: Plan) -> list[AffectedConnection]:
+    """Return the connections that stayed open after a plan and still are, unless it was undone. Raises BrokerError."""
+    check = load_connection_check(plan)
+    if check is None or not check.still_open:
         return []
-    current = {(one.name, one.user) for one in fetch_connections(api, {one.user for one in connections})}
-    return [one for one in connections if (one.name, one.user) in current]
+    undone = PlanStep.objects.filter(plan__undo_of=plan, outcome=StepOutcome.DONE)
+    restored = set(undone.values_list("user", "vhost"))
+    revoked = [one for one in check.still_open if (one.user, one.vhost) not in restored]
+    return _fetch_still_open(get_management_api(plan.broker), revoked)
 
 
 def wait_until_closed(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:
     """Wait for connections that RabbitMQ is closing, and return those that remain usable. Raises BrokerError."""
     ends = clock.monotonic() + _PATIENCE_S
-    while (connections := fetch_still_open(api, connections)) and clock.monotonic() < ends:
+    while (connections := _fetch_still_open(api, connections)) and clock.monotonic() < ends:
         clock.sleep(_PATIENCE_S / 4)
     # RabbitMQ ends the channels at once, but lists the connection until the client confirms or times out.
     with_channels = {channel.connection for channel in api.list_client_channels()} if connections else set()
     return [one for one in connections if one.name in with_channels]
+
+
+def _fetch_still_open(api: Management, connections: Sequence[AffectedConnection]) -> list[AffectedConnection]:
+    if not connections:
+        return []
+    current = {(one.name, one.user) for one in fetch_connections(api, {one.user for one in connections})}
+    return [one for one in connections if (one.name, one.user) in current]

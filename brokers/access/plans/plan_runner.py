@@ -215,7 +215,7 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "", close: Closer | Non
     )
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
     check = check_connections(plan, close, lease.renew)
-    detail = " ".join(filter(None, (detail, problem, check and check.summary)))
+    detail = " ".join(filter(None, (detail, problem, check.summary if check else "")))
     lease.release(state=state, detail=detail, connection_check=msgspec.to_builtins(check), ended_ms=clock.now_ms())
     plan.refresh_from_db()
     plan_finished.send(Plan, plan=plan)

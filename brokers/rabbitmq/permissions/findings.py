@@ -126,7 +126,7 @@ def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
             )
             yield AccessFinding("guest", Severity.WARNING, says, user=name)
         if not vhosts and not user.tag_list:
-            yield AccessFinding("no_access", Severity.NOTICE, f"{name} has no access to any vhost.", user=name)
+            yield AccessFinding("no_access", Severity.NOTICE, f"{name} has no permissions in any vhost.", user=name)
         missing = sorted(access.vhosts - set(vhosts))
         if "monitoring" in user.tag_list and "administrator" not in user.tag_list and missing:
             says = (

@@ -13,8 +13,7 @@ from brokers.access.models import Plan
 from brokers.access.plans.connection_check import (
     CloseResult,
     ConnectionCheck,
-    fetch_still_open,
-    load_connection_check,
+    fetch_connections_left_open,
     wait_until_closed,
 )
 from brokers.access.plans.connections import AffectedConnection
@@ -85,11 +84,8 @@ def fetch_connections_left_by_plan(actor: Actor, plan: Plan) -> list[AffectedCon
     Raises RefusedError (403) and ActionRefusedError.
     """
     require_role(actor.rights, Role.OPERATOR, plan.broker)
-    check = load_connection_check(plan)
-    if check is None or not check.still_open:
-        return []
     with failures.convert_broker_errors(actor.rights, plan.broker):
-        return fetch_still_open(get_management_api(plan.broker), check.still_open)
+        return fetch_connections_left_open(plan)
 
 
 def fetch_revoked_connections(actor: Actor, broker: Broker, user: str, vhost: str) -> list[AffectedConnection]:

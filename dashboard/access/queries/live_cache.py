@@ -19,7 +19,7 @@ _LONGEST_CLOSE: Final = dt.timedelta(minutes=10)
 
 
 class _Comparison(NamedTuple):
-    index: weakref.ref[PermissionIndex]
+    permissions: weakref.ref[PermissionIndex]
     live: LiveAccess
 
 
@@ -31,7 +31,7 @@ _cache = ReadCache[_Comparison](
 def get_cached_live_access(broker: Broker, index: PermissionIndex) -> LiveAccess:
     """Return the clients that `index` doesn't explain. Other permissions or a closed connection cause a new read."""
     cached = _cache.peek(broker)
-    if cached and (cached.value.index() is not index or _was_connection_closed(broker, cached)):
+    if cached and (cached.value.permissions() is not index or _was_connection_closed(broker, cached)):
         _cache.invalidate(broker.pk)
     entry = _cache.get(broker, lambda: _Comparison(weakref.ref(index), fetch_live_access(broker, index.access)))
     return entry.value.live

@@ -66,7 +66,7 @@ def test_names_with_quotes_and_backslashes_are_shown_verbatim(
     told["users"].append({"name": r"'\x'", "tags": ""})
     told["queues"].append({"name": r"orders '\N{none}'", "vhost": "shop"})
     said = words(page(operator, shop, "/findings"))
-    assert r"&#x27;\x&#x27; has no access to any vhost" in said
+    assert r"&#x27;\x&#x27; has no permissions in any vhost" in said
     assert r"&#x27;\N{none}&#x27;" in said
 
 

@@ -6,9 +6,13 @@ import pytest
 
 from brokers import clock
 from brokers.access.history import record_access_changes
+from brokers.access.models import Plan
+from brokers.access.plans.connection_check import check_connections
 from brokers.access.records import Key, RecordKind
+from dashboard.accounts.models import Role
 from tests.access.pages.conftest import definitions
-from tests.support.pages import Page
+from tests.support.builders import make_user
+from tests.support.pages import Page, signed_in
 
 
 @pytest.fixture
@@ -80,3 +84,18 @@ def test_consumers_are_listed_only_if_a_connected_user_is_limited(shop, operator
     requests = next(iter(cluster.nodes.values())).asked
     assert any(path.startswith("/api/connections") for path in requests)
     assert not any(path.startswith("/api/consumers") for path in requests)
+
+
+def test_plan_says_that_its_connections_could_not_be_checked(shop, cluster):
+    cluster.refuses["/api/connections"] = (400, {"error": "bad_request"})
+    plan = Plan.objects.create(broker=shop, edits=[], preview={}, made_ms=1)
+    before = {"configure": "", "write": "", "read": ".*"}
+    plan.steps.create(number=1, kind="permissions", user="billing", vhost="shop", before=before, outcome="done")
+
+    page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{shop.pk}/access/plans/{plan.pk}")
+    check = check_connections(plan, None, lambda: None)
+
+    assert "Unknown right now" in page.text
+    assert "Close connections" in page.text
+    assert check.still_open is None
+    assert check.summary.startswith("Open connections could not be checked.")

@@ -11,6 +11,7 @@ from django.core.management import call_command
 
 from dashboard.access.actions import plans
 from dashboard.accounts.models import AuditEntry, Grant, Role
+from dashboard.integrations.cli.main import run_command_if_remote
 from tests.support.builders import make_user
 from tests.support.messages import run_job_inline
 from tests.support.pages import Page, signed_in
@@ -60,7 +61,7 @@ def test_connections_that_a_plan_leaves_open_can_be_closed_with_the_permission(a
     feed.assert_is_reading(client)
     dialog.press("Close 1 connection")
     feed.assert_gets_nothing(client)
-    assert "None of them is open now." in Page.open(browser, page.path).text
+    assert "None of them has revoked access now." in Page.open(browser, page.path).text
 
 
 @pytest.mark.slow
@@ -169,3 +170,31 @@ def test_command_closes_a_client_that_never_responds(feed, tmp_path):
     assert (check["closed"], check["still_open"]) == (1, [])
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
         channel.start_consuming()
+
+
+@pytest.mark.slow
+def test_an_undone_plan_no_longer_offers_to_close(any_feed):
+    feed = any_feed
+    feed.connect()
+    applied = feed.open_plan()[1].press("Apply 1 change")
+    assert "Close connections…" in applied.links
+
+    applied.press("Undo 1 change").press("Apply 1 change")
+
+    assert "Close connections…" not in Page.open(feed.browser, applied.path).links
+
+
+@pytest.mark.slow
+def test_remote_command_closes_connections_only_on_request(any_feed, live_server, monkeypatch, tmp_path):
+    feed, client, file = any_feed, any_feed.connect(), tmp_path / "plan.json"
+    monkeypatch.setenv("WARREN_URL", live_server.url)
+    monkeypatch.setenv("WARREN_TOKEN", feed.api.token)
+    command = ["access", "apply", feed.place.broker.name, str(file)]
+
+    file.write_text(json.dumps([{**feed.revocation, "operation": "set_permissions", "read": ""}]))
+    assert run_command_if_remote(command) == 0
+    feed.assert_is_reading(client)
+
+    file.write_text(json.dumps([feed.revocation]))
+    assert run_command_if_remote([*command, "--close-connections"]) == 0
+    feed.assert_gets_nothing(client)

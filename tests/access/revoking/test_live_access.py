@@ -52,7 +52,7 @@ def test_audit_lists_a_consumer_that_a_plan_left_open(feed):
     ):
         text = feed.browser.get(url).getvalue().decode()
         assert f"{feed.user} is still consuming from" in text, url
-        assert f"{feed.user} has no access" not in text, url
+        assert f"{feed.user} has no permissions in any vhost" not in text, url
     output, broker = io.StringIO(), feed.place.broker
     with pytest.raises(SystemExit, match="1"):
         call_command(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from brokers.access.models import Plan, PlanState
-from brokers.access.plans.connection_check import ConnectionCheck, fetch_still_open, load_connection_check
+from brokers.access.plans.connection_check import ConnectionCheck, fetch_connections_left_open, load_connection_check
 from brokers.access.plans.connections import (
     AffectedConnection,
     can_leave_connections_open,
@@ -57,8 +57,8 @@ def fetch_plan_connections(rights: Rights, plan: Plan) -> PlanConnections:
         if state in {PlanState.PLANNED, PlanState.STOPPED}:
             steps = [load_planned_change(row) for row in plan.steps.all()]
             connections = fetch_affected_connections(get_management_api(plan.broker), steps)
-        elif state is PlanState.APPLIED and check and check.still_open:
-            connections = fetch_still_open(get_management_api(plan.broker), check.still_open)
+        elif state is PlanState.APPLIED:
+            connections = fetch_connections_left_open(plan)
     except BrokerError as failure:
         error = f"{failure.detail} {failure.remedy}".strip()
     refusals = (
