@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection, is_dead_letter_detail, is_work_queue
@@ -34,15 +34,8 @@ class PatternCheck:
         self, kind: str, broker: str, vhost: str, selection: NameSelection, *, dead_letters: bool = False
     ) -> list[str]:
         """Return the sorted names of the selected objects. A name is listed once for each vhost that has it."""
-        matches_name = selection.build_name_matcher()
-        skips_others = selection.work_queues_only and kind == "queue"
-        return sorted(
-            name
-            for details in self._list_vhosts(kind, broker, vhost)
-            for name in filter(matches_name, details)
-            if not skips_others or is_work_queue(name, details[name])
-            if not dead_letters or is_dead_letter_detail(details[name])
-        )
+        matches = _iter_matches(kind, self._list_vhosts(kind, broker, vhost), selection)
+        return sorted(name for name, detail in matches if not dead_letters or is_dead_letter_detail(detail))
 
     def find_warning(self, kind: str, broker: str, vhost: str, selection: NameSelection, entry: str = "pattern") -> str:
         """Return a warning about the patterns that match nothing, or "". `entry` is what holds the patterns."""
@@ -55,10 +48,9 @@ class PatternCheck:
         if vhost and not vhosts and not self._list_vhosts("vhost", broker, vhost):
             return _describe("vhost", vhost, place, explain_pattern_mistake(vhost, entry))
         place = f' in vhost "{vhost}"{place}' if vhost else place
-        names = vhosts[0] if len(vhosts) == 1 else {name for details in vhosts for name in details}
-        if warning := _describe_unmatched(kind, place, selection, names):
+        if warning := _describe_unmatched(kind, place, selection, vhosts):
             return warning
-        if not selection.is_one_pattern and not self.list_matches(kind, broker, vhost, selection):
+        if not selection.is_one_pattern and not any(_iter_matches(kind, vhosts, selection)):
             return f"Every matching {kind}{place} is excluded or skipped."
         return ""
 
@@ -80,16 +72,26 @@ class PatternCheck:
         return self._objects[broker_id, kind]
 
 
-def _describe_unmatched(kind: str, place: str, selection: NameSelection, names: Collection[str]) -> str:
+def _iter_matches(kind: str, vhosts: list[_Details], selection: NameSelection) -> Iterator[tuple[str, bytes]]:
+    matches_name = selection.build_name_matcher()
+    skips_others = selection.work_queues_only and kind == "queue"
+    for details in vhosts:
+        for name in filter(matches_name, details):
+            if not skips_others or is_work_queue(name, details[name]):
+                yield name, details[name]
+
+
+def _describe_unmatched(kind: str, place: str, selection: NameSelection, vhosts: list[_Details]) -> str:
     warnings: list[str] = []
     for pattern in (*(selection.include or ["*"]), *selection.exclude):
-        is_exclusion = pattern in selection.exclude
         # An exclusion may be meant for future queues, so it gets a warning only if its syntax looks wrong.
-        if (is_exclusion and not explain_pattern_mistake(pattern)) or any(True for _ in filter_names(pattern, names)):
+        if pattern in selection.exclude and not explain_pattern_mistake(pattern):
+            continue
+        if any(True for names in vhosts for _ in filter_names(pattern, names)):
             continue
         if len(warnings) == _MAX_WARNINGS:
             return " ".join([*warnings, "More patterns match nothing."])
-        advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, names)
+        advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, set().union(*vhosts))
         warnings.append(_describe(kind, pattern, place, advice))
     return " ".join(warnings)
 
