@@ -31,5 +31,5 @@ def go_on(lag: float, polls: int) -> None:
 
 
 def _store(broker: Broker, at_ms: int, lag: float, *, every_ms: int = EVERY_MS) -> None:
-    queue = snapshot_queue("payments", "payments.capture", ready=lag * 4, unacked=1, consumers=1, time_lag=lag)
+    queue = snapshot_queue("payments", "payments.capture", ready=20, unacked=1, consumers=1, time_lag=lag)
     append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms, cadence_ms=every_ms)
