@@ -36,6 +36,8 @@ from brokers.usual.read import get_usual_range_for_objects
 LIVE_MS = 30_000
 # A forecast is a line fitted to the last hour, recomputed every minute.
 LINE_MS, LINE_STEP_MS = HOUR_MS, 60_000
+# A step with one poll has that poll's rate, which overlaps its neighbors. Mixing such steps with others distorts a sum.
+_SHORTEST_STEP_MS = 20_000
 _OBJECTS_PER_READ = 3_000
 
 
@@ -193,7 +195,7 @@ class RuleSampleReader:
             names,
             self.after_ms,
             self.until_ms,
-            step_ms=self.step_ms,
+            step_ms=self.step_ms if self.step_ms >= _SHORTEST_STEP_MS else 1,
             is_collecting=self.is_collecting,
         )
         series = ask(context_ms=LIVE_MS) if live else ask()

@@ -106,6 +106,7 @@ class NameSelection:
     def describe(self, plural: str = "queues") -> str:
         """Return a phrase such as `all queues except *.dlq` or `work queues orders.*, billing`."""
         noun = f"work {plural}" if self.work_queues_only else plural
+        noun = noun.removesuffix("s") if self.only_name else noun
         selected = f"{noun} {_list_patterns(self.include)}" if self.include else f"all {noun}"
         return f"{selected} except {_list_patterns(self.exclude)}" if self.exclude else selected
 

@@ -90,6 +90,17 @@ def test_bursts_are_judged_by_their_average():
 
 
 @pytest.mark.django_db
+def test_chart_of_an_averaged_rate_counts_each_burst_once():
+    broker = make_broker()
+    declare(broker, ["imports"])
+    for place in range(60):
+        poll(broker, place, published=[place // 6 * 150])
+    rule = compile_rule(make_rule(measure="publish_rate", above=1, window_ms=60_000))
+    _, values = read_aggregate_history(rule, broker.pk, 0, START, START + 59 * EVERY_MS, 40)
+    assert set(values[15:]) == {5}
+
+
+@pytest.mark.django_db
 @pytest.mark.parametrize("interruption", ["none", "restart", "missed polls"])
 def test_live_average_matches_the_backtest(interruption):
     broker = make_broker()

@@ -143,6 +143,7 @@ def _run_and_summarize_backtest(
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
     subject, chart, known_ms = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms)
     count = sum(len(find_matching_object_ids(compiled.scope, directory)) for _, directory in directories)
+    watched = f"{'sum' if rule.sum else 'worst'} of {format_object_count(compiled.scope.kind, count)}"
     return BacktestSummary(
         period=period_words,
         times=len(periods),
@@ -150,7 +151,7 @@ def _run_and_summarize_backtest(
             _describe_firing_period(rule, broker, some, ends_ms, now_ms, zone)
             for broker, some, ends_ms in periods[:_LISTED]
         ),
-        watched=format_object_count(compiled.scope.kind, count) if count > 1 else "",
+        watched=watched if count > 1 else "",
         subject=subject,
         chart=chart,
         known_ms=known_ms,
