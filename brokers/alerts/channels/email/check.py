@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.connection_check import TLS_ADVICE, add_advice
 from brokers.alerts.channels.email.settings import Email
-from brokers.alerts.channels.email.transport import _connect_to_server, _convert_smtp_error
+from brokers.alerts.channels.email.transport import connect_to_server, convert_smtp_error
 from brokers.alerts.channels.outgoing import enforce_request_limits
 from brokers.rabbitmq.endpoint import bracket_ipv6
 from brokers.rabbitmq.errors import ErrorKind
@@ -37,10 +37,10 @@ def check_email(email: Email) -> None:
 
 def _find_smtp_error(email: Email, where: str) -> str:
     try:
-        with closing(_connect_to_server(email)) as server:
+        with closing(connect_to_server(email)) as server:
             _offer_addresses(server, email)
     except smtplib.SMTPException as error:
-        return f"{_convert_smtp_error(error, where).detail.rstrip('.')}. {_suggest_setting(error, email)}".strip()
+        return f"{convert_smtp_error(error, where).detail.rstrip('.')}. {_suggest_setting(error, email)}".strip()
     return ""
 
 

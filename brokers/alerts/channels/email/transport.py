@@ -34,7 +34,7 @@ def send_email(email: Email, message: Message, key: str) -> str:
         return "The recipients who missed this message have been removed from the channel."
     with enforce_request_limits(f"smtp://{where}"):
         try:
-            server = _connect_to_server(email)
+            server = connect_to_server(email)
             try:
                 refused = server.send_message(build_email(email, message, key), to_addrs=to)
                 # The server has accepted the message, so errors from QUIT don't matter.
@@ -43,7 +43,7 @@ def send_email(email: Email, message: Message, key: str) -> str:
             finally:
                 server.close()
         except smtplib.SMTPException as error:
-            explained = _convert_smtp_error(error, where)
+            explained = convert_smtp_error(error, where)
             if message.recipients and isinstance(error, smtplib.SMTPRecipientsRefused):
                 explained.missing = to
             raise explained from error
@@ -73,7 +73,7 @@ def build_email(email: Email, message: Message, key: str) -> EmailMessage:
     return mail
 
 
-def _connect_to_server(email: Email) -> smtplib.SMTP:
+def connect_to_server(email: Email) -> smtplib.SMTP:
     secured = build_tls_context(email.ca_pem)
     server = _GuardedSMTPS(secured) if email.security == "tls" else _GuardedSMTP()
     try:
@@ -145,7 +145,7 @@ class _GuardedSMTPS(_GuardedSMTP):
         return self._secured.wrap_socket(super()._get_socket(host, port, _timeout), server_hostname=host)
 
 
-def _convert_smtp_error(error: smtplib.SMTPException, where: str) -> DeliveryError:
+def convert_smtp_error(error: smtplib.SMTPException, where: str) -> DeliveryError:
     if isinstance(error, smtplib.SMTPAuthenticationError):
         # Keep retrying, because the password may be fixed on the server.
         return DeliveryError(
