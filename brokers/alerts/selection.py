@@ -7,15 +7,13 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase, translate
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.models import Rule
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.streams import is_stream
-from brokers.registry.details import QueueDetail
-from brokers.registry.selection import NameSelection, is_work_queue
+from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_work_queue
 from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.metrics import Kind
 
@@ -25,7 +23,6 @@ _THE_BROKER: Slots = np.zeros(1, np.uint32)
 RULE_SLOT = 2**31 - 1
 THE_RULE: Slots = np.array([RULE_SLOT], np.uint32)
 FOREVER_MS = 2**63 - 1
-_EVERYTHING = NameSelection()
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +39,7 @@ class RuleScope:
     kind: Kind
     broker: str = ""
     vhost: str = ""
-    names: NameSelection = _EVERYTHING
+    names: NameSelection = EVERYTHING
     dead_letters: bool = False
     consumed: bool = False
     backlogs: bool = False
@@ -89,7 +86,9 @@ def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
         return (
             matches_name(entry.name)
             and (vhosts is None or vhosts(vhost) is not None)
-            and (not (scope.dead_letters or scope.consumed) or is_dead_letter_queue(entry) == scope.dead_letters)
+            and (
+                not (scope.dead_letters or scope.consumed) or is_dead_letter_detail(entry.detail) == scope.dead_letters
+            )
             # Dramatiq's delayed tasks are meant to wait.
             and not (scope.consumed and b'"delays_in_worker":true' in entry.detail)
             and not (scope.backlogs and is_stream(entry.detail))
@@ -97,13 +96,6 @@ def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
         )
 
     return is_in_scope
-
-
-def is_dead_letter_queue(queue: KnownObject) -> bool:
-    try:
-        return msgspec.json.decode(queue.detail or b"{}", type=QueueDetail).is_dead_letter_queue
-    except msgspec.MsgspecError:
-        return False
 
 
 @dataclass(frozen=True, slots=True)
