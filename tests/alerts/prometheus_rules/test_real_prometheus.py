@@ -121,7 +121,7 @@ def test_converted_rules_fire_for_the_same_objects(node, channel, prometheus, ti
         channel.connection.sleep(1)
         tick(broker)
         evaluate_rules(broker.id)
-        alerts = Alert.objects.filter(state="firing").values_list("rule__name", "rule__kind", "object")
+        alerts = Alert.objects.filter(state="firing").values_list("rule__name", "kind", "object")
         converted = {(rule.split()[0], name if kind == "queue" else "") for rule, kind, name in alerts}
         return sorted(converted ^ get_original_alerts())
 
