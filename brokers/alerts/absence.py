@@ -6,7 +6,7 @@ The alert belongs to the matching object that was deleted last, so it continues 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -16,7 +16,7 @@ from django.db.models import Q
 from brokers.alerts.compiled_rule import CompiledRule
 from brokers.alerts.models import OnMissing
 from brokers.alerts.selection import FOREVER_MS, RULE_SLOT, RemovedObjects, RuleScope, build_scope_matcher
-from brokers.alerts.state_machine import ActiveAlerts, Missing, Slots
+from brokers.alerts.state_machine import Slots
 from brokers.metrics.read import read_metrics_by_object
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection
@@ -43,11 +43,11 @@ class AbsenceFinder:
     _last_deleted: dict[RuleScope, KnownObject | None] = field(default_factory=dict)
 
     def find_absences(
-        self, rule: CompiledRule, slots: Slots, directory: ObjectIndex, active: ActiveAlerts
-    ) -> RemovedObjects | None:
-        """Return the objects to fire for, or None. `slots` has the existing objects that the rule matches."""
+        self, rule: CompiledRule, slots: Slots, directory: ObjectIndex, last_matches: Mapping[str, int]
+    ) -> tuple[RemovedObjects | None, dict[str, int]]:
+        """Return the objects to fire for, and the next call's `last_matches`. `slots` has the existing matches."""
         if not rule.condition.fires_if_gone or rule.scope.kind is Kind.BROKER:
-            return None
+            return None, {}
         if directory is not self._directory:
             self._last_deleted.clear()
         if directory is not self._directory or directory.revision != self._revision:
@@ -55,12 +55,12 @@ class AbsenceFinder:
             self._directory, self._revision = directory, directory.revision
         if rule.scope not in self._unmatched:
             self._unmatched[rule.scope] = list(self._iter_unmatched(rule.scope, slots, directory))
-        deleted = [self._last_deleted[part] for part in self._unmatched[rule.scope]]
-        if None in deleted and len(earlier := np.setdiff1d(active.slots[active.missing == Missing.GONE], slots)):
-            # Warren purges its record of a deleted object after a while, which doesn't bring the object back.
-            kept = [(slot, 0, FOREVER_MS) for slot in earlier.tolist()]
-            return _build_absences(rule, kept + _list_lasting_periods(rule, list(filter(None, deleted))))
-        return _build_absences(rule, _list_lasting_periods(rule, deleted))
+        deleted = {"".join(part.names.include): self._last_deleted[part] for part in self._unmatched[rule.scope]}
+        # Warren purges its record of a deleted object after a while, which doesn't bring the object back.
+        kept = {pattern: slot for pattern, slot in last_matches.items() if pattern in deleted}
+        periods = _list_lasting_periods(rule, [one for pattern, one in deleted.items() if pattern not in kept])
+        periods += [(slot, 0, FOREVER_MS) for slot in kept.values()]
+        return _build_absences(rule, periods), {pattern: one.slot for pattern, one in deleted.items() if one} | kept
 
     def _iter_unmatched(self, scope: RuleScope, slots: Slots, directory: ObjectIndex) -> Iterator[RuleScope]:
         objects = directory.by_slot.get(scope.kind, {})

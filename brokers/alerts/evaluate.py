@@ -160,8 +160,10 @@ def _evaluate_rule(
         return _RuleResult(before, error=str(error))
     removed = selections.get_removed_objects(rule.scope.kind, objects)
     gone = add_out_of_scope_objects(removed, before.slots, moments.slots)
-    absent = _absences[reader.broker_id].find_absences(rule, slots, objects, before)
+    absent, last_matches = _absences[reader.broker_id].find_absences(rule, slots, objects, before.last_matches)
     active, changes = evaluate_samples(rule, moments, before, gone, absent)
+    if last_matches != active.last_matches:
+        active = replace(active, last_matches=last_matches)
     return _RuleResult(active, changes, moments.last_known_value_at_ms)
 
 

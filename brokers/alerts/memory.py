@@ -24,6 +24,7 @@ class _StoredState(msgspec.Struct, array_like=True):
     missing: bytes = b""
     gap_slots: bytes = b""
     gap_lasted_ms: bytes = b""
+    last_matches: dict[str, int] = {}
 
 
 # Keyed by rule ID and revision, so editing a rule resets its state.
@@ -38,7 +39,9 @@ def encode_evaluation_state(memory: Memory) -> bytes:
 
 def _encode_rule_state(key: tuple[int, int], active: ActiveAlerts) -> _StoredState:
     arrays = *(getattr(active, name) for name in _COLUMNS), active.gaps.slots, active.gaps.lasted_ms
-    return _StoredState(*key, active.at_ms, *(array.tobytes() for array in arrays))
+    state = _StoredState(*key, active.at_ms, *(array.tobytes() for array in arrays))
+    state.last_matches = active.last_matches
+    return state
 
 
 def decode_evaluation_state(data: bytes) -> dict[tuple[int, int], ActiveAlerts]:
@@ -61,4 +64,5 @@ def _decode_rule_state(row: _StoredState) -> ActiveAlerts:
         np.frombuffer(row.value) if row.value else np.full(len(slots), np.nan),
         np.frombuffer(row.missing, np.int8) if row.missing else np.zeros(len(slots), np.int8),
         DataGaps(np.frombuffer(row.gap_slots, np.uint32), np.frombuffer(row.gap_lasted_ms, np.int64)),
+        row.last_matches,
     )

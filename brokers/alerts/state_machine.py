@@ -71,7 +71,8 @@ class ActiveAlerts:
     - `value`: the value in the last sample.
     - `missing`: a `Missing`, as of the last sample in which the condition held.
 
-    `gaps` is tracked only if the rule acts on missing data.
+    `gaps` is tracked only if the rule acts on missing data. `last_matches` has the ID of the last object that matched
+    each name or pattern that is gone, if the rule fires on that.
     """
 
     at_ms: int
@@ -83,6 +84,7 @@ class ActiveAlerts:
     value: Values
     missing: NDArray[np.int8]
     gaps: DataGaps = _NO_GAPS
+    last_matches: dict[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

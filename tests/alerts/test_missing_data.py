@@ -71,6 +71,25 @@ def test_alert_outlasts_the_record_of_its_deleted_queue():
     assert Alert.objects.get().state == "firing"
 
 
+@pytest.mark.parametrize("is_sum", [False, True])
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_name_that_never_existed_does_not_prolong_the_alert_of_another(is_sum, is_purged):
+    broker = make_broker()
+    declare(broker, ["worker.1", "worker.2"])
+    selection = NameSelection(("worker.*", "elsewhere"))
+    make_rule(selection=selection, sum=is_sum, on_missing="fire_if_gone", **NO_CONSUMERS)
+    set_gone(broker, 0, 1)
+    set_gone(broker, 1, 2)
+    run_polls(broker, range(2, 6), [])
+    if is_purged:
+        BrokerObject.objects.filter(name="worker.2").delete()
+    run_polls(broker, [6], [])
+    assert Alert.objects.get().state == "firing"
+    set_gone(broker, 0, None)
+    run_polls(broker, [7, 8], [1])
+    assert Alert.objects.get().state == "ended"
+
+
 def test_default_ignores_a_deleted_queue():
     broker = make_broker()
     declare(broker, ["other", "shipping"])
