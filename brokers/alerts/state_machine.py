@@ -148,8 +148,8 @@ def advance_alert_states(
         is_absent = _is_among(active, absent)
         reason = np.where(is_absent, Missing.GONE, _is_among(active, fires_without_data) * Missing.NO_DATA)
         holds |= reason != Missing.NO
-        # An object that is back may have no value, such as a ratio without traffic.
-        over |= _is_among(active, no_data) | ((was_missing == Missing.GONE) & ~is_known)
+        # An object that is back needs no value, because a ratio has none without traffic. Nor does `clear` apply.
+        over |= _is_among(active, no_data) | (was_missing == Missing.GONE) | ((was_missing != Missing.NO) & is_known)
         over &= ~holds
         is_known |= holds | over
         left &= ~is_absent

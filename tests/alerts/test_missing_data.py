@@ -114,6 +114,17 @@ def test_firing_alert_continues_through_the_deletion():
     assert len(list_changes()) == 2
 
 
+def test_queue_that_is_back_need_not_reach_the_resolve_value():
+    broker = make_broker()
+    declare(broker, ["other", "shipping"])
+    make_rule(object="shipping", on_missing="fire_if_gone", clear=3, **NO_CONSUMERS)
+    set_gone(broker, 1, 1)
+    run_polls(broker, range(1, 5), [1])
+    set_gone(broker, 1, None)
+    run_polls(broker, [5, 6], [1, 2])
+    assert Alert.objects.get().state == "ended"
+
+
 def test_pattern_fires_only_while_nothing_matches_it():
     broker = make_broker()
     declare(broker, ["billing", "worker.1", "worker.2"])
