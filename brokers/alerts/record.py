@@ -28,9 +28,9 @@ _STATES = {
     Stage.RECOVERING: AlertPhase.RECOVERING,
 }
 _STAGES = {state: stage for stage, state in _STATES.items()}
-GONE, BY_RULE, CHANGED = "gone", "rule", "changed"
+GONE, BY_RULE, CHANGED, NO_DATA = "gone", "rule", "changed", "no_data"
 _WRITTEN = ["state", "value", "peak", "fired_ms", "ended_ms", "ended_by", "ending", "missing"]
-_MISSING_NAMES = {Missing.NO: "", Missing.NO_DATA: "no_data", Missing.GONE: GONE}
+_MISSING_NAMES = {Missing.NO: "", Missing.NO_DATA: NO_DATA, Missing.GONE: GONE}
 _MISSING_CODES = {name: code for code, name in _MISSING_NAMES.items()}
 
 
@@ -102,8 +102,7 @@ def save_alert_changes(
                 continue
             if after == Stage.RECOVERING:
                 over_ms[rule.id, slot] = moment.at_ms
-            # An alert about a deletion recovers when another object takes over.
-            ended_by = _get_reason_alert_ended(directory, rule, slot) if gone and alert.missing != GONE else ""
+            ended_by = _get_reason_alert_ended(directory, rule, alert, value, is_gone=gone)
             since_ms = over_ms.get((rule.id, slot)) if before == Stage.RECOVERING else None
             fired += [alert] if after == Stage.FIRING and alert.fired_ms is None else []
             _update_alert_state(alert, after, moment.at_ms, value, peak, ended_by=ended_by, over_ms=since_ms)
@@ -186,9 +185,16 @@ def find_alert_object(broker: Broker, directory: ObjectIndex, scope: RuleScope, 
     return scope.kind, *(names.first() or ("", broker.name))
 
 
-def _get_reason_alert_ended(directory: ObjectIndex, rule: CompiledRule, slot: int) -> str:
-    """Return why a rule no longer matches an object: it was deleted, or it left the rule's scope."""
-    subject = directory.by_slot.get(rule.scope.kind, {}).get(slot)
+def _get_reason_alert_ended(
+    directory: ObjectIndex, rule: CompiledRule, alert: Alert, value: float, *, is_gone: bool
+) -> str:
+    """Return the `ended_by` for an alert that ends now, which is empty if the alert has recovered."""
+    # An alert about a deletion recovers when another object takes over.
+    if alert.missing == GONE:
+        return ""
+    if not is_gone:
+        return NO_DATA if math.isnan(value) else ""
+    subject = directory.by_slot.get(rule.scope.kind, {}).get(alert.slot)
     return GONE if subject is None or subject.gone_ms is not None else BY_RULE
 
 

@@ -176,6 +176,15 @@ def test_value_counts_as_missing_after_six_minutes(on_missing, first, states):
     assert ["ended" if one.ended_ms else "firing" for one in backtest(rule, broker, 111)] == states
 
 
+def test_alert_that_ends_without_data_has_not_recovered():
+    broker = make_broker()
+    declare(broker, ["other", "orders"])
+    make_rule(object="orders", on_missing="resolve", **NO_CONSUMERS | {"for_ms": 0})
+    run_polls(broker, [0], [1, 0])
+    run_polls(broker, range(10, 111, 10), [1, np.nan])
+    assert words.get_ending(Alert.objects.get()) == "Its metric has no data anymore."
+
+
 def test_broker_outage_is_not_missing_data():
     broker = make_broker()
     declare(broker, ["orders"])

@@ -195,6 +195,7 @@ def _describe_end(alert: Alert) -> str:
 # Why an alert ended, by its `ended_by`.
 ENDS = {
     "gone": "deleted",
+    "no_data": "its metric has no data anymore",
     "rule": "no longer covered by the rule",
     "changed": "the rule was changed or disabled",
     "broker": "the broker is no longer monitored",
