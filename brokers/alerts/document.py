@@ -385,6 +385,8 @@ class RuleDocument(BaseModel):
             return "A rule can't both skip dead-letter queues and select only those. Choose one of the two."
         if self.on_missing is not OnMissing.KEEP and self.measure == STALENESS:
             return "'on_missing' does not apply to staleness, which always has a value."
+        if self.on_missing is OnMissing.FIRE and self.usual:
+            return "The rule would fire until Warren has learned the usual range. Use fire_if_gone for missing data."
         if self.vhost and self.kind not in {Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST}:
             return f"'vhost' does not apply to {self.kind}s."
         if not self.selection.is_everything and self.kind is Kind.BROKER:

@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from brokers.alerts.condition import Condition, Flags, Values
 from brokers.alerts.models import OnMissing
+from brokers.clock import HOUR_MS
 from brokers.series.rates import LATE_POLL_MS
 
 Slots = NDArray[np.uint32]
@@ -130,8 +131,8 @@ def advance_alert_states(
     gaps, no_data = _NO_GAPS, _NONE
     if rule.acts_on_no_data:
         gaps = _advance_gaps(previous, at_ms, slots[np.isnan(values)], gone)
-        # A new object's average is unknown until its window fills.
-        no_data = gaps.slots[gaps.lasted_ms >= max(NO_DATA_MS, rule.window_ms)]
+        # A new object has no average until its window fills, and no forecast until it has an hour's trend.
+        no_data = gaps.slots[gaps.lasted_ms >= max(NO_DATA_MS, HOUR_MS if rule.predict_ms else rule.window_ms)]
     fires_without_data = no_data if rule.on_missing is OnMissing.FIRE else _NONE
     met = rule.is_met(values)
     if not (len(previous.slots) or met.any() or len(absent) or len(fires_without_data)):

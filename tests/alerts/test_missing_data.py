@@ -6,6 +6,7 @@ import msgspec
 import numpy as np
 import pytest
 
+from brokers.alerts.document import RuleDocument
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Watch
 from brokers.alerts.text import words
@@ -183,6 +184,21 @@ def test_alert_that_ends_without_data_has_not_recovered():
     run_polls(broker, [0], [1, 0])
     run_polls(broker, range(10, 111, 10), [1, np.nan])
     assert words.get_ending(Alert.objects.get()) == "Its metric has no data anymore."
+
+
+def test_forecast_that_needs_more_history_is_not_missing_data():
+    broker = make_broker()
+    declare(broker, ["orders"])
+    make_rule(above=1000, predict_ms=3_600_000, on_missing="fire")
+    run_polls(broker, range(0, 150, 12), [1])
+    assert not Alert.objects.exists()
+
+
+def test_rule_on_the_usual_range_cannot_fire_without_data():
+    fields = {"name": "Quiet", "measure": "publish_rate", "usual": True, "below": 0.5}
+    assert RuleDocument(**fields, on_missing="fire_if_gone").usual
+    with pytest.raises(ValueError, match="Use fire_if_gone"):
+        RuleDocument(**fields, on_missing="fire")
 
 
 def test_broker_outage_is_not_missing_data():
