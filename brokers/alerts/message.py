@@ -37,6 +37,9 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     exception: str = ""
     # The team and the rule's labels, as they were when the channel was first notified.
     labels: dict[str, str] = {}
+    # The message's `rule` and `broker` at that time, if they differ now.
+    first_rule: str = ""
+    first_broker: str = ""
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from brokers.alerts.causes import OF_A_QUEUE
+from brokers.alerts.message import Message
 from brokers.alerts.models import Alert, Hold, Notification, Recipient
 from brokers.alerts.recurring import RecurringAlertDetector
 from brokers.clock import HOUR_MS
@@ -67,18 +68,18 @@ class FiringNotifier:
                 self._recipients.save()
                 rows = [entry.row for entry in batch]
                 batch.sort(key=get_symptom_order if all(row.source_queue for row in rows) else _get_order)
-                self._label_new_rows(batch)
-                message = add_labels(self._builder.build(batch, group), rows)
-                if not enqueue_firing_notification(message, rows, group, batch[0].evidence.rule):
+                message = self._builder.build(batch, group)
+                self._label_new_rows(batch, message)
+                if not enqueue_firing_notification(add_labels(message, rows), rows, group, batch[0].evidence.rule):
                     break
                 count += 1
         return count
 
-    def _label_new_rows(self, entries: Sequence[Entry]) -> None:
+    def _label_new_rows(self, entries: Sequence[Entry], message: Message) -> None:
         """The labels are saved together with the notification."""
         new = [entry for entry in entries if entry.row.sent_ms is None]
         for entry, team in zip(new, self._builder.list_teams(new), strict=True):
-            entry.row.labels = choose_labels(entry, team, self._recipients.get_open_rows(entry.evidence))
+            entry.row.labels = choose_labels(entry, message, team, self._recipients.get_open_rows(entry.evidence))
 
     def _join_incidents(self, entries: Sequence[Entry]) -> bool:
         """Add each new symptom to its queue's notification, unless it is worse. Return False after a conflict."""

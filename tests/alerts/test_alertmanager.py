@@ -17,6 +17,7 @@ from brokers.alerts.channels import services
 from brokers.alerts.delivery import send_due_notifications, send_test
 from brokers.alerts.models import Alert, Channel, Notification, Recipient, Rule
 from brokers.notifications.compose import create_due_notifications
+from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
@@ -171,7 +172,8 @@ def test_firing_alert_keeps_its_labels(alertmanager: str, is_from_previous_relea
 
     Team.objects.all().delete()
     Team.objects.create(name="Billing", queues=[{"name": "orders.*"}])
-    Rule.objects.update(labels={"tier": "silver"})
+    Rule.objects.update(labels={"tier": "silver"}, name="Renamed")
+    Broker.objects.update(name="renamed")
     assert deliver(channel, alertmanager) == before
     Recipient.objects.filter(escalation=True).update(due_ms=fired_ms)
     assert deliver(channel, alertmanager) == before
@@ -185,5 +187,6 @@ def test_firing_alert_keeps_its_labels(alertmanager: str, is_from_previous_relea
     after = deliver(channel, alertmanager)
     assert after["orders.old"] == before["orders.old"]
     assert (after["orders.new"]["team"], after["orders.new"]["tier"]) == ("Billing", "silver")
+    assert (after["orders.new"]["alertname"], after["orders.new"]["broker"]) == ("Renamed", "renamed")
     end_alerts(*Alert.objects.all(), at_ms=time.time_ns() // 1_000_000)
     assert deliver(channel, alertmanager) == {}

@@ -73,6 +73,10 @@ def build_alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
     for subject in message.objects:
         severity = subject.severity or message.severity
         labels = {**shared, "severity": severity, "kind": subject.kind, "vhost": subject.vhost, "object": subject.name}
+        labels["alertname"] = subject.first_rule or labels["alertname"]
+        labels["broker"] = subject.first_broker or message.broker
+        if subject.kind == "broker" and subject.name == message.broker:
+            labels["object"] = labels["broker"]
         labels["failure_group"] = str(subject.failure_group or "")
         yield _build_alert(message, labels, subject.line, _compute_alert_end_time(message, subject, now_ms), subject)
     if not message.objects:

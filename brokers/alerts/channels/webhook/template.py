@@ -58,7 +58,9 @@ def render_body(template: str, message: Message, key: str) -> bytes:
 
 
 def build_default_payload(message: Message, key: str) -> dict[str, Any]:
-    objects = [_format_object_timestamps(fields) for fields in msgspec.to_builtins(message.objects)]
+    # Only Alertmanager needs the former names.
+    current = [msgspec.structs.replace(one, first_rule="", first_broker="") for one in message.objects]
+    objects = [_format_object_timestamps(fields) for fields in msgspec.to_builtins(current)]
     return {**_build_variables(message, key), "objects": objects}
 
 
