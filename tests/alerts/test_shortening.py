@@ -88,6 +88,12 @@ def test_link_outlasts_a_runbook_url_that_can_never_fit(service: Receiver) -> No
     assert text.endswith(LINK)
 
 
+@pytest.mark.planted_fault
+def test_message_is_sent_if_apprise_can_no_longer_measure_it(service: Receiver, monkeypatch) -> None:  # noqa: F811
+    monkeypatch.delattr("apprise.conversion.convert_between")
+    assert LINK in receive(service, "pover", build_message(count=1))
+
+
 @given(st.integers(1, 30), st.text(max_size=300), st.booleans())
 def test_every_version_keeps_the_link_and_accounts_for_all_objects(count: int, note: str, escalated: bool) -> None:
     message = build_message(count=count, note=note, escalated=escalated)

@@ -90,7 +90,8 @@ def _send_incident_notification(service: Service, message: Message, incident: st
             # Apprise escapes only the body. Slack reads <!channel> as a mention and <url|text> as a link.
             _add_slack_fallback_text(plugin, html.escape(title, quote=False))
             title = ""
-    text = _fit_text(plugin, title, text, message)
+    # Measuring relies on Apprise's internals, and a cut message is better than none.
+    text = run_part("Message shortening", 0, partial(_fit_text, plugin, title, text, message), default=text)
     with record_responses(plugin) as responses:
         result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
     if not result:
