@@ -14,12 +14,20 @@ from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange
 from brokers.access.records import Key, RecordKind, is_same_value
 from brokers.clock import DAY_MS
+from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import AccessFinding, quote_regex_for_display
 from brokers.registry.models import Broker
 from brokers.severity import Severity
 
 _PERIOD_MS: Final = 90 * DAY_MS
 _IN_WARREN: Final = Q(plan__isnull=False) | ~Q(by_whom="")
+_LONGEST_IMPORT: Final = dt.timedelta(days=1)
+_OPERATIONS: Final = (
+    "definitions.import",
+    *(name for name in OPERATIONS if name.startswith(("user.", "permission.", "topic_permission.", "vhost.set"))),
+)
+# Undoing an exchange's deletion restores its topic permissions.
+_ACCESS_ACTIONS: Final = (*_OPERATIONS, *(f"{name}.undo" for name in (*_OPERATIONS, "exchange.delete")))
 _GRANTING: Final = frozenset({RecordKind.USER, RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSIONS})
 _SUBJECTS: Final = {
     RecordKind.USER: "user {user}",
@@ -43,7 +51,7 @@ def iter_revert_findings(broker: Broker, now_ms: int) -> Iterator[AccessFinding]
         if not is_same_value(key := get_record_key(change), change.before, change.after):
             histories[key].append(change)
     for key, newest_first in histories.items():
-        if reverted := _find_reverted_change(key, newest_first):
+        if (reverted := _find_reverted_change(key, newest_first)) and not _may_be_operation(broker, newest_first[0]):
             yield _build_finding(key, reverted, newest_first[0])
 
 
@@ -56,6 +64,15 @@ def _find_reverted_change(key: Key, newest_first: Sequence[AccessChange]) -> Acc
     if not series or is_same_value(key, series[0].after, current.after):
         return None
     return series[0] if any(is_same_value(key, one.before, current.after) for one in series) else None
+
+
+def _may_be_operation(broker: Broker, change: AccessChange) -> bool:
+    """Return whether a member ran an operation, import or undo that could have made a change without a plan."""
+    since, until = (dt.datetime.fromtimestamp(ms / 1000, dt.UTC) for ms in (change.since_ms, change.at_ms))
+    entries = broker.audit_entries.filter(at__range=(since - _LONGEST_IMPORT, until), action__in=_ACCESS_ACTIONS)
+    entries = entries.filter(Q(finished_at__gte=since) | Q(finished_at=None)).exclude(outcome="refused")
+    # Only the gateway stores a body. Its clients are tools such as Terraform.
+    return entries.exclude(intent__has_key="body").exists()
 
 
 def _is_from_warren(change: AccessChange) -> bool:

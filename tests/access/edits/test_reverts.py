@@ -55,6 +55,18 @@ def test_definitions_import_that_widens_a_permission_again_is_reported(place: Br
     assert list_reverts(place) == []
 
 
+def test_member_who_restores_a_value_through_warren_is_not_reported(any_place: BrokerSandbox) -> None:
+    user, vhost = any_place.user("billing"), any_place.vhost("shop")
+    any_place.permit(user, vhost, read=".*")
+    any_place.apply({"operation": "set_permissions", "user": user, "vhost": vhost, "read": "^a$"})
+    values = {"user": user, "vhost": vhost, "configure": "", "write": "", "read": ".*"}
+    api = make_api_client(make_user("ana", Role.ADMINISTRATOR))
+    answer = api.call("POST", f"/brokers/{any_place.broker.pk}/operations/permission.set", values)
+    assert answer.status_code == 200, answer.content
+    assert list_reverts(any_place) == []
+    assert AccessChange.objects.latest("pk").after["read"] == ".*"
+
+
 def test_recreated_user_is_reported_with_its_author(any_place: BrokerSandbox) -> None:
     user, added = any_place.user("old"), any_place.name("new")
     any_place.apply({"operation": "delete_user", "user": user}, {"operation": "add_user", "user": added})
