@@ -103,6 +103,8 @@ TERRAFORM = json.dumps(
         '"user","vhost","configure","write","read"\n"billing","shop","","^(a|b)\\.x$","/^orders/"\n',
         '"user"\t"vhost"\t"configure"\t"write"\t"read"\t"note"\n"billing"\t"shop"\t\t^(a|b)\\.x$\t/^orders/\tx\t\n',
         CTL.replace(" ", "\u00a0"),
+        CTL.replace("\n", " \n"),
+        "user, vhost, configure, write, read\nbilling, shop, , ^(a|b)\\.x$, /^orders/\n",
         OPERATOR.replace("  ", "\u00a0\u00a0"),
         ADMIN,
         BOXED,

@@ -34,7 +34,8 @@ def read_table(text: str) -> list[dict[str, str]] | None:
         elif names := _read_header(line):
             header, columns = line, names
         elif columns and not _IGNORED.fullmatch(line):
-            cells = _split_row(line, header)
+            # A pattern can end with a space. It is padding only if the header has it too.
+            cells = _split_row(line.rstrip(" ") if header.endswith(" ") else line, header)
             if not any(cells[len(columns) :]):
                 cells = cells[: len(columns)]
             if len(cells) != len(columns):
@@ -71,7 +72,7 @@ def _split_row(line: str, header: str) -> list[str]:
         return [cell.strip() for cell in re.split(r"(?:^| )\|(?= |$)", line.strip())[1:-1]]
     if separator := re.search("[,;\t]", header):
         try:
-            return next(csv.reader([line], delimiter=separator[0]))
+            return next(csv.reader([line], delimiter=separator[0], skipinitialspace=f"{separator[0]} " in header))
         except csv.Error:
             return []
     return line.split()
