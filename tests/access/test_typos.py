@@ -49,6 +49,7 @@ TYPOS = [
     ("%5Ebilling%24", "^billing$"),
     (r"^(orders\.new\|billing)$", BOTH),
     (r"^orders.\*", "^orders.*"),
+    (r"^orders\.\*$", r"^orders\..*$"),
     ("^[orders.new](http://orders.new)$", "^orders.new$"),
     ("orders.#", r"^orders(\..*)?$"),
     ("mail-*-out", "^mail-.*-out$"),

@@ -141,6 +141,11 @@ def _halve_backslashes(text: str) -> str:
     return text
 
 
+def _unescape_operators(text: str) -> str:
+    # Unescaping the * of `orders\.\*` would only repeat the dot.
+    return _replace_tokens({r"\|": "|", r"\*": "*"}, re.sub(r"(?<=\w)\\\.\\\*", r"\\..*", text))
+
+
 def _split_list(separator: str, text: str) -> str:
     # In an exclusion, a name that the regex doesn't match is no evidence of a mistake.
     if "(?!" in text or "(?<!" in text:
@@ -206,7 +211,7 @@ _STEPS: Final = (
     _Step("has doubled backslashes", _CERTAIN, _halve_backslashes),
     _Step("has doubled backslashes", _POSSIBLE, partial(_replace_tokens, {"\\\\": "\\"})),
     _Step("contains a backspace instead of \\b", _CERTAIN, partial(_replace_tokens, {"\b": r"\b"})),
-    _Step("escapes | or *", _LIKELY, partial(_replace_tokens, {r"\|": "|", r"\*": "*"})),
+    _Step("escapes | or *", _LIKELY, _unescape_operators),
     _Step("is a list, but RabbitMQ expects one regular expression", _LIKELY, partial(_split_list, "[,;]")),
     # EasyNetQ's names contain ", ".
     _Step("is a list, but RabbitMQ expects one regular expression", _POSSIBLE, partial(_split_list, " ?[,;] +| +")),
