@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
+from django.db import connection
+from django.test.utils import CaptureQueriesContext
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -11,7 +13,7 @@ from brokers.alerts.backtest import load_backtest_objects, read_aggregate_histor
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.current_values import refresh_alert_values
 from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.models import Alert
+from brokers.alerts.models import Alert, Watch
 from brokers.alerts.moving_average import MovingAverage
 from brokers.alerts.text import words
 from brokers.by_broker import clear_broker_caches
@@ -20,6 +22,8 @@ from brokers.incidents.wording import describe_problem
 from brokers.registry import slots
 from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
+from dashboard.alerts.queries.firing import format_current_alert_values
+from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.alerts.queries.rule_preview import preview_rule
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.support.builders import make_broker
@@ -178,6 +182,21 @@ def test_two_sums_on_one_broker_are_two_problems(clock):
     texts = dict(describe_problem(listed.facts, one) for one in listed.problems if one.alerts)
     assert texts.keys() == {"Orders", "Mails"}
     assert texts["Mails"].startswith("Total ready above 10 messages, across queues m*.")
+
+
+@pytest.mark.django_db
+def test_live_values_load_the_evaluation_state_once():
+    broker = make_broker()
+    declare(broker, ["orders", "mails"])
+    for name in ("orders", "mails"):
+        make_rule(name=name, object=name, above=10, sum=True)
+    poll(broker, 0, ready=[20, 30])
+    evaluate_rules(broker.id)
+    alerts = [OpenAlert(alert, OpenAlertStatus.LOUD) for alert in Alert.objects.select_related("rule")]
+    with CaptureQueriesContext(connection) as queries:
+        cells = format_current_alert_values(alerts)
+    assert {cell.text for key, cell in cells.items() if key.endswith(".value")} == {"20 messages", "30 messages"}
+    assert sum(Watch._meta.db_table in query["sql"] for query in queries) == 1
 
 
 @pytest.mark.django_db

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
@@ -39,22 +39,33 @@ def format_current_alert_values(alerts: Sequence[OpenAlert]) -> Cells:
         if entry.standing is not OpenAlertStatus.HELD_BACK:
             groups.setdefault((entry.alert.rule_id, entry.alert.broker_id, entry.standing), []).append(entry.alert)
     snapshots = {broker_id: get_latest_snapshot(broker_id) for broker_id in {key[1] for key in groups}}
+    # Loading these decodes the state of all rules on the broker.
+    aggregated = {
+        broker_id: load_aggregated_values(
+            broker_id, (own[0].rule for key, own in groups.items() if key[1] == broker_id)
+        )
+        for broker_id in snapshots
+    }
     cells: Cells = {}
     for place, ((rule_id, broker_id, standing), group) in enumerate(groups.items()):
         draws = place < _DRAWN and standing is not OpenAlertStatus.SILENCED
         cells |= _format_alert_group_values(
-            f"a.{rule_id}.{broker_id}.{standing.value}", group, snapshots[broker_id], draws=draws
+            f"a.{rule_id}.{broker_id}.{standing.value}", group, snapshots[broker_id], aggregated[broker_id], draws=draws
         )
     return cells
 
 
 def _format_alert_group_values(
-    key: str, alerts: Sequence[Alert], snapshot: LatestSnapshot | None, *, draws: bool
+    key: str,
+    alerts: Sequence[Alert],
+    snapshot: LatestSnapshot | None,
+    aggregated: Mapping[tuple[int, int], float],
+    *,
+    draws: bool,
 ) -> Cells:
     rule = alerts[0].rule
     kind, metric, sign = Kind(rule.kind), get_metric_name_to_display(rule.measure), 1 if rule.below is not None else -1
     if rule.is_aggregated:
-        aggregated = load_aggregated_values(alerts[0].broker_id, [rule])
         values = {alert.slot: aggregated.get((rule.pk, alert.slot), math.nan) for alert in alerts}
     else:
         values = {alert.slot: get_current_value(snapshot, kind, alert.slot, metric) for alert in alerts}
