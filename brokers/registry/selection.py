@@ -60,13 +60,14 @@ class NameSelection:
             return cls.from_fields(pattern)
         return cls(tuple(stored["include"]), tuple(stored["exclude"]), stored["work_queues_only"])
 
-    def to_stored(self, max_length: int) -> tuple[str, dict[str, Any] | None]:
+    def to_stored(self, max_length: int, *, hide_from_1_1: bool = False) -> tuple[str, dict[str, Any] | None]:
         """Return the values for a pattern column and for the JSON column beside it.
 
         Warren 1.1 reads only the pattern. Unless one pattern says it all, it gets a label that matches no real name, so
-        that 1.1 never selects more than was meant. Different selections have different labels.
+        that 1.1 never selects more than was meant. Different selections have different labels. With `hide_from_1_1`,
+        one pattern gets a label too.
         """
-        if self.is_one_pattern:
+        if self.is_one_pattern and not hide_from_1_1:
             return "".join(self.include), None
         stored = {"include": [*self.include], "exclude": [*self.exclude], "work_queues_only": self.work_queues_only}
         digest = hashlib.sha256(msgspec.json.encode(stored)).hexdigest()[:8]

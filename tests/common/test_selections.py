@@ -10,6 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from brokers import clock
+from brokers.alerts.document import RuleDocument, document_to_rule, rule_to_document
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences
 from brokers.problems.faults import ProblemIdentity
@@ -19,6 +20,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from brokers.teams.teams_file import dump_teams, import_teams, preview_team_import, read_teams
+from brokers.units.patterns import filter_names
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_url import parse_chart_url
@@ -184,3 +186,12 @@ def test_queue_list_shows_nothing_if_an_exclusion_would_be_cut_off(shop, root):
     assert "at most 2,000 characters" in page.text
     assert not len(page.context["list"].selection.ordered)
     assert make_api_client(root).call("GET", f"{url}?exclude={exclude}").status_code == 422
+
+
+@pytest.mark.parametrize("pattern", ["", "*", "pay"])
+def test_an_older_release_applies_a_sum_to_no_queue(pattern):
+    fields = {"name": "Total", "measure": "consumers", "below": 1, "object": pattern}
+    rule = document_to_rule(RuleDocument.model_validate(fields | {"sum": True}))
+    assert not any(filter_names(rule.object, DETAILS))
+    assert rule_to_document(rule).object == pattern
+    assert document_to_rule(RuleDocument.model_validate(fields), rule).object == pattern
