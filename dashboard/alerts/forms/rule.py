@@ -183,10 +183,15 @@ class RuleForm(SelectionForm):
         )
 
     def list_warnings(self) -> list[str]:
-        """Return the rule's warnings, and one for each percentage that was probably typed as a fraction."""
-        if self.document is None:
+        """Return the rule's warnings, and those about the form's defaults and percentages typed as fractions."""
+        if self.document is None or self.rule is None:
             return []
         warnings = list_rule_warnings(self.document)
+        if self.rule.is_only_for_missing and not self["on_missing"].value():
+            warnings.append(
+                f"This rule fires only if the queue is gone, because {self.measure} is never below 0. "
+                "Raise the threshold."
+            )
         if self.is_bound and self.scale.suffix.startswith("%") and not find_threshold_warning(self.document):
             for name in ("threshold", "clear"):
                 text, share = self.data.get(name, "").strip(), self.cleaned_data[name]

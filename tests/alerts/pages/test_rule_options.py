@@ -124,3 +124,9 @@ def test_files_and_the_api_warn_only_about_implausible_thresholds(fields, warns)
 def test_small_round_percentages_are_printed_exactly():
     shares = (0.0005, 0.00001, 0.0225, 0.008, 1 / 30, 1 / 30_000)
     assert list(map(format_percent, shares)) == ["0.05%", "0.001%", "2.25%", "0.8%", "3.3%", "<0.1%"]
+
+
+def test_default_for_a_gone_queue_does_not_hide_an_impossible_threshold(admin):
+    values = {"measure": "consumers", "include": "orders", "compare": "below", "threshold": "0"}
+    assert "never below 0" in Page.open(admin, "/alerts/rules/now", **values).text
+    assert "never below 0" not in Page.open(admin, "/alerts/rules/now", on_missing="fire_if_gone", **values).text
