@@ -63,7 +63,7 @@ def find_threshold_warning(rule: RuleDocument) -> str:
     if unit == "ratio" and level > 1 and rule.measure not in MAY_EXCEED_ONE:
         outcome = "can never fire" if is_above else "always fires"
         return f"This rule {outcome}, because its threshold is {level:,.0%}. Write {level:g}%."
-    if unit in {"messages", "offsets", "count", "bytes"} and 0 < level < 1:
+    if unit in {"messages", "offsets", "count", "bytes"} and 0 < level < 1 and not rule.window:
         return f"The threshold is {level:g}, not {level * 100:g}%: {rule.measure} is not a ratio. Write a whole number."
     return _find_unit_warning(rule.measure, unit, level)
 

@@ -112,6 +112,8 @@ def test_implausible_values_warn_before_and_after_saving(admin):
         ({"kind": "node", "measure": "memory_share", "above": 0.8}, False),
         ({"kind": "node", "measure": "disk_free", "below": "50 MB"}, False),
         ({"measure": "failure_ratio", "above": "0.05%"}, False),
+        ({"measure": "consumers", "below": 0.5}, True),
+        ({"measure": "consumers", "below": 0.5, "window": "10m"}, False),
         ({"measure": "consumers", "below": 0, "on_missing": "resolve"}, True),
         ({"measure": "consumers", "below": 0, "on_missing": "fire"}, False),
         ({"measure": "consumers", "below": 0, "on_missing": "fire_if_gone"}, False),
