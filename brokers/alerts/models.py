@@ -276,6 +276,11 @@ class Channel(models.Model):
     def __str__(self) -> str:
         return self.name
 
+    @property
+    def has_failed_check(self) -> bool:
+        """Whether `last_error` comes from the check after saving, and not from a delivery."""
+        return bool(self.last_error) and not self.failing_since_ms and (self.last_ms or 0) < self.changed_ms
+
 
 class Notification(models.Model):
     """A message to be sent through one channel, covering one group of alerts or problems.

@@ -147,3 +147,27 @@ def test_proxy_errors_name_the_setting(save, settings, tmp_path):
         assert refused.endswith("set WARREN_OUTBOUND_NO_PROXY=svc,127.0.0.1 and restart Warren.")
         configure_proxy(f"http://127.0.0.1:{proxy.port}", "svc,127.0.0.1", "lan,localhost")
         assert save("webhook", url=f"http://localhost:{receiver.port}") == ""
+
+
+@pytest.mark.parametrize("action", ["enable", "save a rule"])
+def test_warning_ends_once_the_printed_setting_is_applied(api, root, save, settings, action):
+    allowed, settings.WARREN_NOTIFY_NETWORKS = settings.WARREN_NOTIFY_NETWORKS, ()
+    with http_receiver() as receiver:
+        assert "WARREN_NOTIFY_NETWORKS" in save("webhook", url=receiver.url)
+        settings.WARREN_NOTIFY_NETWORKS, channel = allowed, Channel.objects.get()
+        if action == "enable":
+            assert api.call("PATCH", f"/alerts/channels/{channel.pk}", {"enabled": True}).json()["warnings"] == []
+        else:
+            values = {"measure": "ready", "threshold": "5", "notify": channel.name}
+            page = Page(signed_in(root).post("/alerts/rules/threshold", values, follow=True))
+            assert "Saved" in page.text
+            assert "can’t send" not in page.text
+    assert Channel.objects.get().last_error == ""
+
+
+def test_passed_check_keeps_a_delivery_error(api, save):
+    with http_receiver() as receiver:
+        save("webhook", url=receiver.url)
+        Channel.objects.update(last_ms=1, failing_since_ms=1, last_error="403 Forbidden")
+        path = f"/alerts/channels/{Channel.objects.get().pk}"
+        assert "403 Forbidden" in api.call("PATCH", path, {"enabled": True}).json()["warnings"][0]

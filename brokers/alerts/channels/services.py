@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 from cryptography.fernet import InvalidToken
@@ -46,7 +46,7 @@ def update_channel(
 
 
 def check_channel(channel: Channel) -> None:
-    """Check whether an enabled channel can reach its receiver, and store a failure in `last_error`.
+    """Check whether an enabled channel can reach its receiver, and store the result in `last_error`.
 
     Nobody is notified. This takes up to ten seconds, so don't call it in a transaction.
     """
@@ -56,7 +56,18 @@ def check_channel(channel: Channel) -> None:
         _get_channel_kind(channel).check(decrypt_settings(channel))
     except DeliveryError as error:
         channel.last_error = error.detail
-        Channel.objects.filter(pk=channel.pk, changed_ms=channel.changed_ms).update(last_error=error.detail)
+    else:
+        # A delivery can fail for reasons that the check doesn't see.
+        channel.last_error = "" if channel.has_failed_check else channel.last_error
+    unchanged = Channel.objects.filter(pk=channel.pk, changed_ms=channel.changed_ms, last_ms=channel.last_ms)
+    unchanged.update(last_error=channel.last_error)
+
+
+def repeat_failed_checks(names: Collection[str]) -> None:
+    """Check these channels again if their last check failed, because the fix may have been outside their settings."""
+    for channel in Channel.objects.filter(name__in=names):
+        if channel.has_failed_check:
+            check_channel(channel)
 
 
 def list_channel_warnings(channel: Channel) -> list[str]:

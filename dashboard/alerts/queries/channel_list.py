@@ -48,7 +48,7 @@ def _build_channel_row(channel: Channel, waiting: int, zone: dt.tzinfo, now_ms: 
     last = formats.format_time_of_day(channel.last_ms, zone, now_ms) if channel.last_ms else ""
     if not channel.enabled:
         icon, says = "paused", "Disabled"
-    elif channel.last_error and not channel.failing_since_ms and (channel.last_ms or 0) < channel.changed_ms:
+    elif channel.has_failed_check:
         icon, says = "warning", f"Check failed: {channel.last_error}"
     elif channel.last_error:
         since = formats.format_time_of_day(channel.failing_since_ms, zone, now_ms) if channel.failing_since_ms else last

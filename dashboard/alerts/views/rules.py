@@ -16,6 +16,7 @@ from django_htmx.http import trigger_client_event
 
 from brokers import clock
 from brokers.alerts.channels.kinds import KINDS
+from brokers.alerts.channels.services import repeat_failed_checks
 from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
@@ -137,6 +138,8 @@ class _Editor:
     form: RuleForm
     brief: bool = False
     new_channel: InlineChannelForm | None = None
+    # The name of the channel that this request has saved and checked.
+    added_channel: str = ""
 
     @property
     def stored(self) -> Rule | None:
@@ -151,6 +154,7 @@ class _Editor:
             rule = acting.save_rule(get_request_actor(request), self.form.document, self.stored)
         except ActionRefusedError as error:
             return self.render(str(error), status=422)
+        repeat_failed_checks([name for name in (*rule.notify, *rule.escalate_to) if name != self.added_channel])
         warnings += list_delivery_warnings(self.form.access.rights, rule)
         if warnings:
             messages.warning(request, " ".join([f"Saved “{rule.name}”.", *warnings]))
@@ -171,6 +175,7 @@ class _Editor:
             messages.success(self.request, f"Sent a test notification to {form.channel.name}.")
         data = self.request.POST.copy()
         data.appendlist("notify", form.channel.name)
+        self.added_channel = form.channel.name
         self.form, self.new_channel = RuleForm(self.form.access, data, self.stored), None
         return True
 
