@@ -14,6 +14,7 @@ from brokers.alerts.prometheus.sources import find_rules
 from brokers.alerts.rules_file import RulesFileError, decode_file, read_rules
 from brokers.series.metrics import Kind
 from brokers.severity import Severity
+from brokers.units.patterns import unescape_glob
 
 # A Prometheus rule can't set these fields, so importing it again keeps what was chosen in Warren.
 _KEPT: Final = ("notify", "escalate_after", "mute_recurring", "enabled")
@@ -97,10 +98,11 @@ def _reconcile(item: Conversion, stored: Mapping[str, Rule], unclaimed: dict[str
 
 
 def _keep_settings(new: RuleDocument, old: RuleDocument) -> RuleDocument:
+    is_broker_sum = new.sum and not unescape_glob(new.vhost)
     still_applies = {
         "broker": not new.broker,
         "escalate_to": new.severity is Severity.CRITICAL,
-        "notify_owners": new.kind not in {Kind.NODE, Kind.BROKER},
+        "notify_owners": new.kind not in {Kind.NODE, Kind.BROKER} and not is_broker_sum,
         "work_queues_only": new.kind is Kind.QUEUE,
         "clear": all(getattr(new, name) == getattr(old, name) for name in ("measure", "above", "below")),
     }

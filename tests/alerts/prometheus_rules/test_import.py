@@ -69,6 +69,13 @@ def test_importing_again_keeps_warrens_settings(rules):
     assert Rule.objects.values_list("above", "clear", "notify", "enabled").get() == (50, None, ["on-call"], False)
 
 
+def test_rule_that_becomes_a_sum_over_all_vhosts_stays_valid(rules):
+    rules("apply", "--yes", text="- {alert: Deep, expr: 'rabbitmq_queue_messages > 5'}")
+    Rule.objects.update(notify_owners=True)
+    assert rules("apply", "--yes", text="- {alert: Deep, expr: 'sum(rabbitmq_queue_messages) > 5'}")[0] == 0
+    assert Rule.objects.values_list("sum", "notify_owners").get() == (True, False)
+
+
 def test_importing_again_updates_the_rules_of_release_1_1(rules):
     text = """
 - {alert: Deep, expr: 'rabbitmq_queue_messages{queue=~"a|b|c"} > 5'}
