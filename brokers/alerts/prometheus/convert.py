@@ -101,6 +101,8 @@ def _convert_condition(threshold: Threshold, timing: Timing) -> tuple[dict[str, 
         level = timing.for_s - STEP_MS / 1000
         delay = "Warren needs about 30 seconds to confirm an outage." if level < 0 else ""
         return fields | {"above": max(level, 0.0)}, [_OUTAGE_NOTE, delay, *notes]
+    if series.is_gauge_rate and not threshold.is_above:
+        raise NotConvertibleError("A backlog is not a counter, so a low rate doesn't mean low growth. Use deriv().")
     # Prometheus resolves an alert whose series has no value.
     fields |= {"for": timing.for_s, "on_missing": OnMissing.FIRE if threshold.fires_if_missing else OnMissing.RESOLVE}
     if series.measure == STATE_MEASURE:

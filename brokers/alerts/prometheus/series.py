@@ -61,6 +61,8 @@ class Series:
     sum_by: Kind | None = None
     # Prometheus's `up`, which is also 0 when no node responds.
     is_target: bool = False
+    # A counter's function on a backlog, which Prometheus also counts as rising while it shrinks.
+    is_gauge_rate: bool = False
     # The value that `or vector(n)` gives a missing series, in the Warren metric's unit.
     default: float | None = None
     notes: tuple[str, ...] = ()
@@ -178,7 +180,7 @@ def _read_call(node: ast.Call) -> Series:
     span_s = series.window_s if name in {"increase", "delta"} else 1
     if name in RATE_FUNCTIONS and series.measure in BACKLOGS:
         note = f"{name}() mistakes a shrinking backlog for a counter reset. Warren uses the net growth, like deriv()."
-        return _convert_to_growth(series.with_note(note), span_s)
+        return _convert_to_growth(replace(series.with_note(note), is_gauge_rate=True), span_s)
     if name in {"deriv", "delta"}:
         return _convert_to_growth(series, span_s)
     return replace(series, scale=series.scale * span_s)
