@@ -132,7 +132,8 @@ METRICS: Final = {
     "erlang_vm_dist_node_state": Metric(
         Kind.NODE,
         "running",
-        note="Warren doesn't see each link between nodes. It fires for a node that the cluster reports as down.",
+        note="Warren doesn't see each link between nodes. It fires for any node that the cluster reports as down, "
+        "even a stopped one. The original fires only while a link is being established.",
         scale=3,
     ),
     "connections": Metric(

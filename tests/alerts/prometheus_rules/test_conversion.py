@@ -80,7 +80,7 @@ def summarize(rule):
         ('sum(R_running{node=~".*@a.*"}) < 2', "running node *@a* sum <2 2m", "each cluster"),
         ("R_node_fd_used / (R_node_fd_total > 0) > 0.5", "fd_share node >0.5 2m", ""),
         ("R_alarms_file_descriptor_limit == 1", "fd_share node >0.9 2m", "no such alarm"),
-        ("erlang_vm_dist_node_state != 3", "running node <1 2m", "each link"),
+        ("erlang_vm_dist_node_state != 3", "running node <1 2m", "even a stopped one"),
         ('up{job="rabbitmq"} == 0', "running node <1 2m | staleness broker >110", "respond to Warren"),
         ('up{job="rmq"} < 1 or absent(up{job="rmq"})', "running node <1 2m | staleness broker >110", "Split into 2"),
         ('count(up{job="rabbitmq"} == 1) < 3', "nodes_running broker <3 2m", "Dropped job="),
