@@ -165,6 +165,21 @@ def _define_node_usage_metric(name: str, label: str, part: str, limit: str, says
     )
 
 
+def _define_churn_metric(noun: str, says: str, started: str, ended: str) -> MetricDefinition:
+    return _define_derived_metric(
+        f"{noun}_churn",
+        f"{noun.capitalize()} churn",
+        (_BROKER,),
+        "count/s",
+        says,
+        f"{started} + {ended}",
+        (started, ended),
+        _build_sum_formula(started, ended),
+        source=_COUNTS,
+        bounds=_build_bounds_formula_for_sum(started, ended),
+    )
+
+
 DERIVED: tuple[MetricDefinition, ...] = (
     _define_derived_metric(
         "total",
@@ -283,6 +298,9 @@ DERIVED: tuple[MetricDefinition, ...] = (
         source=_COUNTS,
         bounds=_build_bounds_formula_for_sum("return_rate", "drop_rate"),
     ),
+    _define_churn_metric("connection", "Connections opened or closed", "connection_open_rate", "connection_close_rate"),
+    _define_churn_metric("channel", "Channels opened or closed", "channel_open_rate", "channel_close_rate"),
+    _define_churn_metric("queue", "Queues created or deleted", "queue_create_rate", "queue_delete_rate"),
     _define_node_usage_metric(
         "memory_share", "Memory used", "memory_used", "memory_limit", "Fraction of the memory limit in use"
     ),

@@ -202,7 +202,9 @@ COMBINATIONS: Final = {
     ("disk_free", "/", "disk_limit"): "disk_margin",
     ("redeliver_rate", "/", "deliver_rate"): "redeliver_ratio",
     ("ready", "+", "unacked"): "total",
-    ("unacked", "+", "ready"): "total",
     ("return_rate", "+", "drop_rate"): "unroutable_rate",
-    ("drop_rate", "+", "return_rate"): "unroutable_rate",
+    ("connection_open_rate", "+", "connection_close_rate"): "connection_churn",
+    ("channel_open_rate", "+", "channel_close_rate"): "channel_churn",
+    ("queue_create_rate", "+", "queue_delete_rate"): "queue_churn",
 }
+COMBINATIONS.update({(b, "+", a): name for (a, operator, b), name in COMBINATIONS.items() if operator == "+"})

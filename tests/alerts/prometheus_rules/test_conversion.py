@@ -100,6 +100,11 @@ def summarize(rule):
         ("increase(R_queue_messages_ack_total[100s]) < 1", "ack_rate avg 1m40s <0.005 2m", ""),
         ("rate(R_queue_messages_ack_total[1h]) == 0", "ack_rate avg 1h <0.000139 2m", ""),
         ("increase(R_channel_messages_unroutable_dropped_total[1m]) > 0", "drop_rate broker avg 1m >0 2m", "total"),
+        (
+            "rate(R_connections_closed_total[5m]) + rate(R_connections_opened_total[5m]) > 10",
+            "connection_churn broker avg 5m >10 2m",
+            "total",
+        ),
         ('avg_over_time(READY{queue="a"}[5m]) > 0.5', "ready a avg 5m >0.5 2m", ""),
         ('min_over_time(READY{queue="a"}[5m]) > 5', "ready a >5 7m", ""),
         ("max_over_time(READY[5m]) > 5", "ready * >5 keep 5m", "fires at once"),
