@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import difflib
-import re
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from typing import Annotated, Any, Self
@@ -16,7 +15,6 @@ from pydantic import (
     Field,
     GetPydanticSchema,
     ModelWrapValidatorHandler,
-    PlainSerializer,
     PrivateAttr,
     ValidationInfo,
     model_validator,
@@ -24,6 +22,19 @@ from pydantic import (
 from pydantic_core import core_schema
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
+from brokers.alerts.document_fields import (
+    ChannelNames,
+    Duration,
+    EscalateAfter,
+    EscalateTo,
+    Exclude,
+    Include,
+    Labels,
+    Line,
+    WorkQueuesOnly,
+    move_listed_patterns,
+    wrap_in_list,
+)
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, OnMissing, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.clock import DAY_MS
@@ -32,7 +43,6 @@ from brokers.metrics.registry import MetricAggregation, get_metric_definition, l
 from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.severity import ALERT_SEVERITIES, Severity
-from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.units.numbers import format_number
 from brokers.units.patterns import unescape_glob
 from brokers.units.quantities import find_decimal_warning, parse_decimal_quantity
@@ -41,17 +51,6 @@ from brokers.usual.read import has_usual_range
 STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"
 LONGEST_WINDOW_MS = DAY_MS
-LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
-
-
-def validate_single_line(text: str) -> str:
-    if any(char in text for char in "\x00\r\n") or any("\ud800" <= char <= "\udfff" for char in text):
-        raise ValueError("Remove line breaks and control characters.")
-    return text
-
-
-def _wrap_in_list(value: object) -> object:
-    return [value] if isinstance(value, str) else value
 
 
 def _normalize_case(value: object) -> object:
@@ -102,13 +101,6 @@ def can_sum(kind: Kind, name: str) -> bool:
     return kind is not Kind.BROKER and ((is_additive and can_average(kind, name)) or name == "running")
 
 
-def move_listed_patterns(data: Any, pattern_field: str) -> Any:
-    """Accept a list in the field that holds one pattern, as if it were in `include`."""
-    if not isinstance(data, dict) or not isinstance(data.get(pattern_field), list) or data.get("include"):
-        return data
-    return data | {pattern_field: "", "include": data[pattern_field]}
-
-
 def _parse_threshold(value: object, info: ValidationInfo) -> object:
     """Parse a threshold in the unit of the rule's metric."""
     # Earlier releases stored numbers of any size. Those get a warning, so that their rules still load.
@@ -133,72 +125,10 @@ def _sort_states(names: Iterable[str]) -> list[str]:
     return sorted(set(names), key=lambda name: STATES.index(name) if name in STATES else -1, reverse=True)
 
 
-def _validate_delay(delay_ms: int) -> int:
-    if delay_ms < 1000:
-        raise ValueError("Enter a delay of at least 1 second, such as 15m.")
-    return delay_ms
-
-
-def _stringify_label_values(labels: object) -> object:
-    """Accept `tier: 1` and `page: true`, as Prometheus does."""
-    if not isinstance(labels, dict):
-        return labels
-    return {
-        name: str(value).lower() if isinstance(value, bool | int | float) else value for name, value in labels.items()
-    }
-
-
-def _validate_labels(labels: dict[str, str]) -> dict[str, str]:
-    for name in labels:
-        if not LABEL_NAME.fullmatch(name):
-            raise ValueError(f"Invalid label name {name[:80]!r}. Use letters, digits and _, and start with a letter.")
-    return {name: value for name, value in sorted(labels.items()) if value}
-
-
-Line = Annotated[str, AfterValidator(validate_single_line)]
-Duration = Annotated[
-    int,
-    BeforeValidator(lambda value: round(parse_duration_seconds(value) * 1000)),
-    PlainSerializer(format_rule_duration, return_type=str),
-    Field(json_schema_extra={"type": "string", "default": "0s", "examples": ["5m"]}),
-]
 Threshold = Annotated[
     float | None,
     Field(allow_inf_nan=False, description="A number in the metric's unit, or text such as 10k, 5m, 5 GB or 80%."),
     BeforeValidator(_parse_threshold, json_schema_input_type=float | str | None),
-]
-ChannelNames = Annotated[
-    list[Annotated[Line, Field(max_length=200)]], BeforeValidator(_wrap_in_list), Field(max_length=50)
-]
-_Patterns = Annotated[
-    list[Annotated[Line, Field(min_length=1, max_length=NAME_LENGTH)]],
-    BeforeValidator(_wrap_in_list),
-    Field(max_length=1000),
-]
-# The fields of a `NameSelection`, beside the single pattern that earlier releases had.
-Include = Annotated[_Patterns, Field(description="Several names or patterns. Any of them may match.")]
-Exclude = Annotated[_Patterns, Field(description="The names or patterns to leave out.")]
-WorkQueuesOnly = Annotated[bool, Field(description="Skip dead-letter, retry and temporary queues.")]
-Labels = Annotated[
-    dict[str, Annotated[Line, Field(max_length=1000)]],
-    BeforeValidator(_stringify_label_values),
-    AfterValidator(_validate_labels),
-    Field(max_length=50, description="Labels for Alertmanager and webhooks."),
-]
-EscalateTo = Annotated[
-    ChannelNames, Field(description="The channels to notify when a critical alert stays unacknowledged.")
-]
-EscalateAfter = Annotated[
-    Duration,
-    AfterValidator(_validate_delay),
-    Field(
-        description="The time between the first notification and the escalation.",
-        json_schema_extra={
-            "type": "string",
-            "default": format_rule_duration(DEFAULT_ESCALATE_AFTER_MS),
-            "examples": ["30m"],
-        },
-    ),
 ]
 
 
@@ -240,7 +170,7 @@ class RuleDocument(BaseModel):
     below: Threshold = None
     is_: Annotated[
         list[Annotated[str, AfterValidator(_parse_state)]],
-        BeforeValidator(_wrap_in_list),
+        BeforeValidator(wrap_in_list),
         AfterValidator(_sort_states),
         Field(alias="is", max_length=6, description=f"Consumer states: {', '.join(STATES)}."),
     ] = []

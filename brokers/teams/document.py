@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document import (
+from brokers.alerts.document_fields import (
     ChannelNames,
     EscalateAfter,
     EscalateTo,

@@ -8,7 +8,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document import Line
+from brokers.alerts.document_fields import Line
 from brokers.alerts.models import NAME_LENGTH
 from brokers.units.quantities import parse_quantity
 

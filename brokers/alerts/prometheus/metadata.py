@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
-from brokers.alerts.document import LABEL_NAME
+from brokers.alerts.document_fields import LABEL_NAME
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
 from brokers.severity import Severity

@@ -8,7 +8,8 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.document import Exclude, Include, RuleDocument, RuleSeverity, WorkQueuesOnly, rule_to_document
+from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
+from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
 from brokers.alerts.text import words
 from brokers.series.metrics import Kind

@@ -11,7 +11,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers import clock
-from brokers.alerts.document import Exclude, Include, WorkQueuesOnly
+from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.clock import HOUR_MS
 from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics

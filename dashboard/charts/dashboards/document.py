@@ -7,7 +7,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document import Duration, Line, WorkQueuesOnly, move_listed_patterns
+from brokers.alerts.document_fields import Duration, Line, WorkQueuesOnly, move_listed_patterns
 from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By

@@ -7,7 +7,7 @@ from typing import Any
 
 from django import forms
 
-from brokers.alerts.document import validate_single_line
+from brokers.alerts.document_fields import validate_single_line
 from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
 from dashboard.charts.dashboards.files import parse_panel_chart, read_dashboards
 from dashboard.charts.dashboards.models import NAME_LENGTH
