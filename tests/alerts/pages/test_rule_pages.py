@@ -70,6 +70,7 @@ def test_rule_form_can_run_a_backtest(shop, admin):
     said = get_page_text(admin.get("/alerts/rules/past", ASKED | {"span": "1d"}))
     # The result leaves out the 23 hours without data.
     assert "This rule would have fired once in the last 1 h." in said
+    assert "% of the last 1 h." in said
     assert "for 10 min" in said
     assert "pay.in on shop, peak 11 min 40 s" in said
     assert "This rule would not have fired" in get_page_text(
