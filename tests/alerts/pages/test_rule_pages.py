@@ -86,6 +86,11 @@ def test_rule_form_can_run_a_backtest(shop, admin):
         assert admin.get("/alerts/rules/compare", asked).status_code == 200, measure
 
 
+def test_backtest_explains_a_window_longer_than_the_history(shop, admin):
+    said = get_page_text(admin.get("/alerts/rules/past", ASKED | {"window": "6h"}))
+    assert "pay.in has no average in the last 1 h. An average requires data for half of its window." in said
+
+
 def test_rule_form_shows_validation_errors(shop, admin):
     for wrong, detail in (
         ({"threshold": "many"}, "Enter a duration such as"),
