@@ -108,7 +108,7 @@ class NameSelection:
         """Return a phrase such as `all queues except *.dlq` or `work queues orders.*, billing`."""
         noun = f"work {plural}" if self.work_queues_only else plural
         noun = noun.removesuffix("s") if self.only_name else noun
-        selected = f"{noun} {_list_patterns(self.include)}" if self.include else f"all {noun}"
+        selected = f"all {noun}" if set(self.include) <= {"*"} else f"{noun} {_list_patterns(self.include)}"
         return f"{selected} except {_list_patterns(self.exclude)}" if self.exclude else selected
 
     def summarize(self, plural: str = "queues") -> str:

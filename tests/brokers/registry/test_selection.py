@@ -39,6 +39,10 @@ def test_pattern_that_an_older_release_changed_wins() -> None:
     assert NameSelection.from_stored("c,d", stored) == NameSelection(("c,d",))
 
 
+def test_lone_wildcard_is_described_as_all() -> None:
+    assert NameSelection.from_fields("*", (), ["*.dlq"], False).describe() == "all queues except *.dlq"
+
+
 def test_many_wildcards_do_not_backtrack() -> None:
     # With backtracking, this would never finish.
     selection = NameSelection(("*a" * 200 + "*b", "*a" * 100 + "*c"), ("*a" * 200 + "*d",))
