@@ -118,11 +118,13 @@ class _EditApplier:
         """Raise EditError if the broker would reject this permission regex."""
         if match_expression(expression, "x", self.access.engine).invalid:
             if self.access.engine.bounded and len(expression.encode()) > LONGEST:
-                raise self.build_error(f"`{name}` is longer than RabbitMQ's limit of {LONGEST:,} characters.", name)
+                raise self.build_error(
+                    f"The {name} pattern is longer than RabbitMQ's limit of {LONGEST:,} characters.", name
+                )
             fix = suggest_valid_expression(expression, self.access.engine)
             advice = f" Did you mean {quote_name(fix, LONGEST)}?" if fix else ""
             raise self.build_error(
-                f"`{name}` {quote_name(expression)} is not a valid regular expression.{advice}", name
+                f"The {name} pattern {quote_name(expression)} is not a valid regular expression.{advice}", name
             )
 
     def delete_records(self, gone: Callable[[Key], bool]) -> None:
