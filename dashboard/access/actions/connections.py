@@ -123,7 +123,7 @@ def close_remaining_connections(
             count_queues_lost(broker, connections, patient=bool(consent.token)),
             notes=(
                 f"Connections of {format_name_list(users)}: {format_name_list([one.label for one in connections])}.",
-                _CLOSE.says,
+                "Unacked messages are requeued. A client that reconnects gets only its current permissions.",
             ),
             always=True,
             vhost=vhosts[0] if len(vhosts) == 1 else "",

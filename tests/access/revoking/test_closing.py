@@ -58,10 +58,11 @@ def test_connections_that_a_plan_leaves_open_can_be_closed_with_the_permission(a
     assert browser.post(page.links["Close connections…"]).status_code == 403
     Grant.objects.filter(user=operator).update(may_close=True)
     dialog = Page.open(browser, page.path).follow("Close connections…")
+    assert "A client that reconnects gets only its current permissions." in dialog.text
     feed.assert_is_reading(client)
     dialog.press("Close 1 connection")
     feed.assert_gets_nothing(client)
-    assert "None of them has revoked access now." in Page.open(browser, page.path).text
+    assert "No connection has the old access now." in Page.open(browser, page.path).text
 
 
 @pytest.mark.slow
