@@ -48,7 +48,7 @@ OBJECT_OPERATIONS: Final[Mapping[str, str]] = {
     "basic.publish": "publish to exchange",
     "exchange.delete": "delete exchange",
 }
-_MAY: Final = {"yes": "Yes", "no": "No", "undecidable": "Undecidable", "gives": "Can grant itself access"}
+_MAY: Final = {"yes": "Yes", "no": "No", "undecidable": "Unknown", "gives": "Can grant itself access"}
 
 
 @dataclass(frozen=True, slots=True)
