@@ -79,6 +79,11 @@ class ObjectAccess:
     others: int
     administrators: Sequence[User] = ()
 
+    @property
+    def allowed_user_count(self) -> int:
+        """The number of users who are definitely allowed an operation."""
+        return sum(any(one.mark not in {"no", "open"} for one in person.may) for person in self.people)
+
 
 def compute_user_access_to_object(
     index: PermissionIndex, live: LiveAccess, vhost: str, kind: str, name: str

@@ -53,6 +53,9 @@ def test_audit_lists_a_consumer_that_a_plan_left_open(feed):
         text = feed.browser.get(url).getvalue().decode()
         assert f"{feed.user} is still consuming from" in text, url
         assert f"{feed.user} has no permissions in any vhost" not in text, url
+    # The user isn't consuming from this queue, so its access is unknown and doesn't count.
+    other = Page.open(feed.browser, f"{feed.access}/object", vhost=feed.vhost, queue="other").text
+    assert "access to this queue. The result for some users is unknown." in other
     output, broker = io.StringIO(), feed.place.broker
     with pytest.raises(SystemExit, match="1"):
         call_command(
