@@ -34,6 +34,8 @@ class SilenceForm(SelectionForm):
         self.fields["exclude"].help_text = "With exclusions but no names, the silence covers only queues."
         self.fields["work_queues_only"].help_text = "The silence then covers only queues, not nodes or brokers."
         operated = {scope.broker_id for scope in rights.scopes if scope.role >= Role.OPERATOR}
+        if not any(rights.has_role(Role.OPERATOR, broker_id) for broker_id in operated):
+            self.fields["vhost"].help_text = "A vhost in which you have the operator role."
         self.brokers = [("", "All brokers")] if rights.has_role(Role.OPERATOR) else []
         self.brokers += [
             (str(one.pk), one.name) for one in Broker.objects.order_by("name") if operated & {None, one.pk}
