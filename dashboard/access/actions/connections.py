@@ -67,9 +67,12 @@ def close_connections(
     result = CloseResult()
     for vhost, in_vhost in _group_by(connections, lambda one: one.vhost).items():
         try:
-            spared = _find_connections_to_spare(broker, allowance, vhost, {one.name for one in in_vhost}, result)
+            at_risk = [] if allowance.unlimited else _list_queues_at_risk(broker, vhost, in_vhost)
+            spared = _find_connections_to_spare(allowance, at_risk, result)
             for own in _group_by((one for one in in_vhost if one.name not in spared), lambda one: one.user).values():
-                _close_user_connections(actor, broker, allowance, cause, before_each, own, result)
+                names = {one.name for one in own}
+                lost = [loss for loss, holders in at_risk if holders & names and not holders & spared]
+                _close_user_connections(actor, broker, allowance, cause, before_each, own, lost, result)
         except BrokerError as error:
             result.errors.append(failures.explain_broker_error(actor.rights, broker, error))
         except (ActionRefusedError, RefusedError) as error:
@@ -136,22 +139,26 @@ def close_remaining_connections(
     return ConnectionCheck(clock.now_ms(), len(ended), still_open, " ".join(result.errors))
 
 
+def _list_queues_at_risk(
+    broker: Broker, vhost: str, connections: Iterable[AffectedConnection]
+) -> list[tuple[Loss, set[str]]]:
+    with QueueCounter(broker, patient=True) as counter:
+        return list(find_queues_lost_by_disconnect(counter, vhost, {one.name for one in connections}))
+
+
 def _find_connections_to_spare(
-    broker: Broker, allowance: Allowance, vhost: str, names: set[str], result: CloseResult
+    allowance: Allowance, at_risk: Iterable[tuple[Loss, set[str]]], result: CloseResult
 ) -> set[str]:
     """Return the connections whose queues the member didn't agree to lose, and add the reasons to `result`."""
     spared: set[str] = set()
-    if allowance.unlimited:
-        return spared
-    with QueueCounter(broker, patient=True) as counter:
-        for loss, holders in find_queues_lost_by_disconnect(counter, vhost, names):
-            try:
-                allowance.check_losses_within_limits([loss])
-                if loss.key not in allowance.limits:
-                    raise MoreThanConfirmedError(f"Closing would delete “{loss.name}”, which the preview didn’t show.")
-            except MoreThanConfirmedError as error:
-                spared |= holders
-                result.errors.append(str(error))
+    for loss, holders in at_risk:
+        try:
+            allowance.check_losses_within_limits([loss])
+            if loss.key not in allowance.limits:
+                raise MoreThanConfirmedError(f"Closing would delete “{loss.name}”, which the preview didn’t show.")
+        except MoreThanConfirmedError as error:
+            spared |= holders
+            result.errors.append(str(error))
     return spared
 
 
@@ -162,6 +169,7 @@ def _close_user_connections(
     cause: str,
     before_each: Callable[[], object],
     connections: Sequence[AffectedConnection],
+    lost: Sequence[Loss],
     result: CloseResult,
 ) -> None:
     user, vhost = connections[0].user, connections[0].vhost
@@ -177,6 +185,9 @@ def _close_user_connections(
                 )
             result.closed.add(one.name)
         done.detail = f"Closed {subject} in vhost {vhost}, after {cause}."
+        if lost:
+            queues = format_count_with_noun(len(lost), "temporary queue")
+            done.detail += f" Confirmed the deletion of {queues}: {format_name_list(sorted(one.name for one in lost))}."
 
 
 def _group_by(

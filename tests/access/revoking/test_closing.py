@@ -85,6 +85,8 @@ def test_closing_destroys_only_the_queues_that_were_shown(feed):
     assert not late.close_reason
     assert {one["name"] for one in feed.real.api("GET", f"queues/{feed.vhost}")} == {"feed", "other", "shared", "late"}
     assert "Closing would delete “late”, which the preview didn’t show." in page.text
+    detail = AuditEntry.objects.get(action="connection.close").detail
+    assert detail.endswith("Confirmed the deletion of 2 temporary queues: events, replies.")
     dialog = page.follow("Close connections…")
     assert "late This exclusive queue" in dialog.text
     dialog.press("Close 1 connection")
