@@ -154,6 +154,8 @@ class Problem:
             return False
         if self.finding and self.finding.is_expected:
             return self.finding.detected_severity is Severity.NOTICE
+        if self.finding and self.finding.needs_action:
+            return False
         if self.source == Source.PERMISSIONS:
             return self.severity is Severity.NOTICE or not self.fault.code.endswith("_after_change")
         if self.source == Source.ADVICE:

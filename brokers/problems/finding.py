@@ -62,6 +62,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_event: bool = False
     # It keeps an ended problem listed. That problem sent the notifications, so this one sends none.
     is_follow_up: bool = False
+    # It notifies, although the other findings of its source are recommendations.
+    needs_action: bool = False
     # It could be by design. If it was already so when the broker was added, Warren asks instead of notifying.
     may_be_intended: bool = False
     # When the fault first showed, if `since_ms` is too rough to tell whether a new broker already had it.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from urllib.parse import urlencode
 
 from django.urls import reverse
+from msgspec.structs import replace
 
 from brokers.access import definitions
 from brokers.access.accepted_risks import KEY
@@ -24,7 +25,10 @@ from brokers.problems.faults import build_problem_code_for_permission_issue
 from brokers.problems.finding import Finding
 from brokers.problems.models import Source
 from brokers.rabbitmq.permissions.findings import AccessFinding
+from brokers.severity import Severity
 
+_RECHECK_MS = 30_000
+_REVOKED_ADVICE = "Close the user’s connections, or restore its permissions."
 _TITLES = {
     "administrators": "Many administrators",
     "connections_unknown": "Connections were not checked",
@@ -66,7 +70,18 @@ def find_permission_problems(context: Context) -> Result:
     urls = {
         name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "close", "accept")
     }
-    return Result([_build_finding(index, finding, urls) for finding in findings])
+    result = Result()
+    previous = {finding.code for finding in context.previous}
+    for finding in findings:
+        problem = _build_finding(index, finding, urls)
+        if finding.code == REVOKED_ACCESS and finding.severity is Severity.CRITICAL:
+            # RabbitMQ lists a closed consumer for a few more seconds, so only a second check proves that it is reading.
+            if problem.code in previous:
+                problem = replace(problem, needs_action=True, advice=_REVOKED_ADVICE)
+            else:
+                result.every_ms = _RECHECK_MS
+        result.findings.append(problem)
+    return result
 
 
 def _build_finding(index: PermissionIndex, finding: AccessFinding, urls: dict[str, str]) -> Finding:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from brokers.access.models import Plan
 from brokers.clock import now_ms
@@ -55,6 +56,19 @@ def test_refusal_notifies_the_owner_and_the_appliers_team_or_else_the_fallback(d
         assert set(sent) == {"pay", channel}
         assert all("Undo: https://warren.example.org/undo\n" in message.text for [message] in sent.values())
         assert not sent[channel][0].team
+
+
+def test_revoked_consumer_notifies_once_it_needs_action(db, clock):
+    cluster = Cluster(clock)
+    create_teams()
+    finding = Finding(
+        code="permissions.x", kind="user", vhost="/", name="app", severity=Severity.CRITICAL, title="Revoked"
+    )
+    store_findings(cluster.broker, "permissions", finding)
+    assert not any(cluster.run(120).values())
+    store_findings(cluster.broker, "permissions", replace(finding, needs_action=True))
+    [[message]] = cluster.run(120).values()
+    assert message.title.startswith("Critical: Revoked")
 
 
 def test_replaced_pod_is_not_a_missing_client(shop):

@@ -72,7 +72,9 @@ def test_audit_lists_a_consumer_that_a_plan_left_open(feed):
     call_command("access", "findings", f"--broker={broker.name}", stdout=output)
     assert f"Critical: {feed.user} is still consuming from feed" in output.getvalue()
     problems = [one for one in find_permission_problems(build_context(broker)).findings if one.name == feed.user]
-    assert [one.links[0][0] for one in problems] == ["Close connections…"]
+    assert [(one.links[0][0], one.needs_action) for one in problems] == [("Close connections…", False)]
+    second = find_permission_problems(replace(build_context(broker), previous=problems))
+    assert [one.name for one in second.findings if one.needs_action] == [feed.user]
 
 
 def test_audit_lists_a_consumer_after_a_revocation_outside_warren(feed):
