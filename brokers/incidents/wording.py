@@ -12,7 +12,7 @@ from brokers.alerts.models import AlertPhase
 from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.text.effective_threshold import describe_effective_threshold
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration, format_current_metric_value
-from brokers.alerts.text.words import describe_missing, describe_selection
+from brokers.alerts.text.words import describe_missing, describe_selection, get_missing_title
 from brokers.detection.registry import get_detectors
 from brokers.health.broker_facts import BrokerFacts
 from brokers.health.nodes import build_node_name_shortener
@@ -39,7 +39,7 @@ def describe_problem(facts: BrokerFacts, problem: Problem, occurrence: Occurrenc
     if problem.finding is None and alert is None and problem.status is ProblemStatus.SUPPRESSED:
         return problem.title, "Warren has no current data from the broker, so this problem may still be open."
     if alert and problem.finding is None:
-        return problem.title, _describe_alert(facts, problem, alert)
+        return get_missing_title(alert.rule, alert.missing) or problem.title, _describe_alert(facts, problem, alert)
     if problem.finding is None:
         return problem.title, occurrence.detail if occurrence else ""
     title, detail = describe_detection(facts, problem)

@@ -40,6 +40,8 @@ class Subjects:
     queues: Collection[tuple[str, str]] = ()
     # The queue in which the messages failed, if the only object is a failure group.
     source_queue: str = ""
+    # Shown instead of `title`, which receivers still get as the rule.
+    headline: str = ""
 
     def format_count(self, count: int) -> str:
         kinds = {"group" if one.failure_group else one.kind for one in self.objects}
@@ -85,6 +87,7 @@ def describe_alerts(alerts: Sequence[Alert], describe: Callable[[Alert], str], p
         )
         for alert in sorted(alerts, key=_build_alert_sort_key(first))[:MOST_OBJECTS]
     ]
+    is_alike = all(alert.missing == first.missing for alert in alerts)
     return Subjects(
         first.rule.name,
         first.broker.name,
@@ -93,6 +96,7 @@ def describe_alerts(alerts: Sequence[Alert], describe: Callable[[Alert], str], p
         get_highest_severity(alert.severity for alert in alerts),
         path,
         first.rule.note,
+        headline=words.get_missing_title(first.rule, first.missing) if is_alike else "",
     )
 
 
@@ -137,6 +141,7 @@ def join_subjects(parts: Sequence[Subjects], rows: Sequence[Recipient]) -> Subje
     notes = [part.note for part in parts if part.note and part.note not in GENERIC_NOTES]
     return dataclasses.replace(
         parts[0],
+        headline=parts[0].headline if len(parts) == 1 else "",
         objects=[one for part in parts for one in part.objects][:MOST_OBJECTS],
         count=sum(part.count for part in parts),
         severity=get_highest_severity(part.severity for part in parts),
@@ -155,7 +160,7 @@ def build_message(
     at = formats.format_time_of_day(now_ms, dt.UTC, now_ms)
     return Message(
         status=kind.value,
-        title=truncate_as_single_line(f"{prefix}: {subjects.title} ({place})", 300),
+        title=truncate_as_single_line(f"{prefix}: {subjects.headline or subjects.title} ({place})", 300),
         at_ms=now_ms,
         lines=(*truncate_lines(lines, subjects.count), *more, "", f"As of {at} UTC."),
         count=subjects.count,

@@ -53,8 +53,9 @@ def test_auto_delete_queue_that_leaves_with_its_consumer_notifies(shop_dashboard
         wait_until(is_known, 180, "Warren has seen the consumer")
         channel.close()
 
-        assert "shipping" in (text := wait_for_message(shop_dashboard, receiver, "Shipping", "firing", amqp)["text"])
-        assert "the queue is gone" in text
+        sent = wait_for_message(shop_dashboard, receiver, "Shipping", "firing", amqp)
+        assert sent["title"].startswith("Warning: Queue missing (shipping")
+        assert "the queue is gone" in sent["text"]
         problems = api.get(f"{shop_dashboard.url}/api/v1/problems", params={"vhost": vhost}, timeout=60).json()
         assert any("The queue is gone." in str(problem) for problem in problems["items"])
 

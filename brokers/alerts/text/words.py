@@ -119,6 +119,11 @@ def describe_missing(rule: Rule, slot: int, missing: str) -> str:
     return f"no {describe_selection(rule).removeprefix('all ')} exist"
 
 
+def get_missing_title(rule: Rule, missing: str) -> str:
+    """Return a title to show instead of the rule's name, which describes a threshold that wasn't crossed, or ""."""
+    return {"gone": f"{rule.kind.capitalize()} missing", "no_data": "No data"}.get(missing, "")
+
+
 def _lists_only_names(rule: Rule) -> bool:
     return all(map(unescape_glob, rule.selection.include or ("*",)))
 
