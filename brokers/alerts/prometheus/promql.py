@@ -23,6 +23,16 @@ _PLACEHOLDER: Final = re.compile(r"\{\{[^{}]*\}\}|\$\{\w+\}")
 UNRENDERED: Final = "‹template›"
 UNRENDERED_REASON: Final = f"The rule has a template placeholder. {RENDER_FIRST}"
 SHIFTED_REASON: Final = "Warren supports `offset` only for a backlog's growth, as in `x - x offset 5m`, and not `@`."
+# By a part of the parser's error message.
+_REPAIRS: Final = {
+    "quoted string": "A closing quote is missing.",
+    "braces": 'Write label matchers like {queue="orders", vhost="shop"}.',
+    "label matching": 'Put quotes around label values, as in {queue="orders"}.',
+    "parenthesis": "The parentheses don't match.",
+    "expected type matrix": "The function requires a range, as in rate(x[5m]).",
+    "instant vector types": "A range such as [5m] requires a function, such as rate() or avg_over_time().",
+    "illegal regex": "A label matcher has an invalid regular expression.",
+}
 _ARITHMETIC: Final[Mapping[str, Callable[[float, float], float]]] = {
     "+": operator.add,
     "-": operator.sub,
@@ -53,8 +63,15 @@ def parse_expression(text: str) -> ast.Expr:
         # A Rust panic, as for the range [1e30], is not an Exception, and its class can't be imported.
         if not isinstance(error, ValueError | OverflowError) and type(error).__name__ != "PanicException":
             raise
-        raise NotConvertibleError(f"Can't parse the expression: {error!s:.200}.") from None
+        raise NotConvertibleError(f"Invalid PromQL. {_suggest_repair(str(error))}") from None
     return expression
+
+
+def _suggest_repair(parser_error: str) -> str:
+    if function := re.search(r"unknown function with name '(\w{1,80})'", parser_error):
+        return f"There is no function {function[1]}()."
+    repairs = (repair for sign, repair in _REPAIRS.items() if sign in parser_error)
+    return next(repairs, "Check the expression with `promtool check rules`.")
 
 
 def _check_times(node: ast.Expr) -> None:
