@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
 from brokers.alerts.models import OnMissing
 from brokers.registry.pattern_check import PatternCheck
@@ -20,6 +21,7 @@ _NODE_USAGE: Final = {"memory_share", "fd_share", "processes_share"}
 _MIB: Final = 2**20
 _SMALLEST_NODE_SIZE: Final = 50_000_000
 _LARGEST_SIZE: Final = 10 * 2**40
+_HIGHEST_RATE: Final = 100_000_000
 
 
 def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
@@ -36,7 +38,13 @@ def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
 def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) -> list[str]:
     """Return a rule's warnings. Show them only to a user who may view the rule."""
     unmatched = (check or PatternCheck()).find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule")
-    return [warning for warning in (unmatched, find_threshold_warning(rule), *rule.decimal_warnings) if warning]
+    warnings = unmatched, find_threshold_warning(rule), *rule.decimal_warnings, _find_label_warning(rule)
+    return [warning for warning in warnings if warning]
+
+
+def _find_label_warning(rule: RuleDocument) -> str:
+    reserved = ", ".join(sorted(RESERVED_LABELS.intersection(rule.labels)))
+    return reserved and f"Alertmanager gets Warren’s own value for {reserved}. Use another label name."
 
 
 def find_threshold_warning(rule: RuleDocument) -> str:
@@ -46,7 +54,7 @@ def find_threshold_warning(rule: RuleDocument) -> str:
     if level is None or rule.usual or is_only_for_missing_data:
         return ""
     unit, outcome = get_metric_unit(rule.kind, rule.measure), "always fires" if is_above else "can never fire"
-    if abs(level) > LARGEST:
+    if abs(level) > (_HIGHEST_RATE if unit.endswith("/s") else LARGEST):
         return f"{rule.measure} never reaches {level:g}. Write a realistic threshold."
     # A forecast can reach zero, or pass 100%.
     if not rule.predict:

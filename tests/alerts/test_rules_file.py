@@ -11,6 +11,7 @@ from django.core.management import CommandError, call_command
 from brokers.alerts import rule_import
 from brokers.alerts.document import document_to_rule, rule_to_document
 from brokers.alerts.models import Alert, Channel, Rule
+from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.alerts.rules_file import RulesFileError, dump_rules, read_rules
 from brokers.alerts.templates import TEMPLATES
 from tests.alerts.rows import make_rule
@@ -132,3 +133,11 @@ def test_applying_a_file_updates_only_changed_rules() -> None:
     assert [(rule.name, rule.above, rule.revision) for rule in Rule.objects.all()] == [("Orders wait", 400, 2)]
     assert rule_to_document(Rule.objects.get()) == wanted[0]
     assert not Alert.objects.exists()
+
+
+@pytest.mark.django_db
+def test_reserved_label_and_impossible_rate_get_warnings():
+    [rule] = read_rules(b"{name: A, measure: publish_rate, above: 99999999999, labels: {severity: page, tier: 1}}")
+    rate, label = list_rule_warnings(rule)
+    assert "Write a realistic threshold" in rate
+    assert "own value for severity." in label
