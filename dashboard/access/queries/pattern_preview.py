@@ -13,7 +13,8 @@ from django.utils.safestring import SafeString
 from brokers import clock
 from brokers.access.plans.effects import BUILT_IN
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
-from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
+from brokers.rabbitmq.permissions.findings import find_typo
+from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
 from brokers.usage.evidence import PERIOD_MS, read_user_activity
 from dashboard.access.queries.markup import render_code
 from dashboard.access.queries.visible_permissions import VisibleAccess
@@ -53,6 +54,8 @@ class PatternPreview:
     """
 
     error: str = ""
+    # The pattern that was probably meant, if this one looks mistyped.
+    repair: str = ""
     total_queues: int = 0
     total_exchanges: int = 0
     is_changed: bool = False
@@ -86,8 +89,11 @@ class PatternPreview:
 def preview_pattern(access: VisibleAccess, user: str, vhost: str, permission: str, pattern: str) -> PatternPreview:
     """Return the effect of setting one permission to `pattern`. The vhost must be in `access`."""
     index, engine = access.index, access.index.access.engine
+    typed = PermissionRow(user, vhost, pattern, pattern, pattern)
+    typo = find_typo(index.access, typed, permission, index.names[vhost])
+    repair = typo.fix if typo else ""
     if error := _describe_unusable_pattern(pattern, engine):
-        return PatternPreview(error)
+        return PatternPreview(error, repair)
     row = index.access.rows.get((user, vhost))
     current = getattr(row, permission) if row else ""
     queues, exchanges = index.queues[vhost].all, index.exchanges[vhost].all
@@ -98,6 +104,7 @@ def preview_pattern(access: VisibleAccess, user: str, vhost: str, permission: st
     # Used names come first, so that the time limit doesn't hide the losses that matter.
     resources = used | existing
     preview = PatternPreview(
+        repair=repair,
         total_queues=len(queues),
         total_exchanges=len(exchanges),
         is_changed=bool(user) and pattern != current,

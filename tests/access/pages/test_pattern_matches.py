@@ -56,6 +56,11 @@ def test_preview_lists_matches_gains_and_losses(operator, shop):
     assert preview(operator, shop, "(orders").startswith("Invalid expression.")
 
 
+def test_preview_suggests_the_repair_of_a_pasted_pattern(operator, shop):
+    assert "Did you mean ^orders" in preview(operator, shop, "/^orders/")
+    assert "Did you mean" not in preview(operator, shop, "^not-declared-yet$")
+
+
 def test_preview_warns_about_used_names_even_if_they_no_longer_exist(operator, shop):
     names = ("orders.created", "orders.temporary", "orders.paid", "revoked-earlier")
     observe(shop, *(ActivityKey("billing", "shop", "consume", "queue", name) for name in names))
