@@ -48,7 +48,7 @@ def run(options: argparse.Namespace) -> None:
             baseline_ms = baseline_ms or result["mean_ms"]
             print(
                 f"  {label:<34} {result['mean_ms']:4.0f} ms ({result['mean_ms'] / baseline_ms:.2f}x); "
-                f"first poll {result['first_ms']:.0f} ms; {result['alerts']:,} alerts; process {result['memory_mb']} MB",
+                f"first poll {result['first_ms']:.0f} ms; {result['alerts']:,} alerts; {result['memory_mb']} MB",
                 flush=True,
             )
         if options.days:
