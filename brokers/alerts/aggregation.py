@@ -67,6 +67,14 @@ def sum_known_objects(inputs: Values) -> Values:
     return np.where(is_known.any(axis=0), sums, np.nan)
 
 
+def drop_inconclusive_sums(rule: CompiledRule, sums: MetricSamples) -> MetricSamples:
+    """A sum that lacks a queue is only a lower bound, so it is unknown unless it already exceeds the threshold."""
+    threshold = rule.condition.below if rule.condition.above is None else rule.condition.above
+    is_lower_bound = len(Aggregate.from_rule(rule).inputs) == 1 and "growth" not in rule.measure
+    is_conclusive = (sums.values > (threshold or 0)) & is_lower_bound
+    return MetricSamples(sums.times_ms, sums.slots, np.where(is_conclusive, sums.values, np.nan))
+
+
 @dataclass(slots=True)
 class Aggregator:
     """Keeps one broker's moving averages between evaluations, so that each poll is read only once.

@@ -13,7 +13,7 @@ from django.db.models import F
 from brokers import clock
 from brokers.alerts import memory, record
 from brokers.alerts.absence import AbsenceFinder
-from brokers.alerts.aggregation import Aggregator
+from brokers.alerts.aggregation import Aggregator, drop_inconclusive_sums
 from brokers.alerts.apps import RULE_PART
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, EnabledRule, load_enabled_rules
 from brokers.alerts.models import Watch
@@ -158,6 +158,8 @@ def _evaluate_rule(
         moments = reader.read_samples(rule, slots)
     except UnknownMetricError as error:
         return _RuleResult(before, error=str(error))
+    if rule.condition.sum and rule.scope.kind is Kind.QUEUE and selections.has_down_queue(slots, objects):
+        moments = drop_inconclusive_sums(rule, moments)
     removed = selections.get_removed_objects(rule.scope.kind, objects)
     gone = add_out_of_scope_objects(removed, before.slots, moments.slots)
     absent, last_matches = _absences[reader.broker_id].find_absences(rule, slots, objects, before.last_matches)

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from brokers.alerts.models import Rule
 from brokers.alerts.state_machine import Slots
+from brokers.health.details import get_queue_traits
 from brokers.metrics.streams import is_stream
 from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_work_queue
 from brokers.registry.slots import KnownObject, ObjectIndex
@@ -158,6 +159,7 @@ class RuleMatchCache:
     objects: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
     slots: dict[RuleScope, Slots] = field(default_factory=dict)
     removed: dict[Kind, RemovedObjects] = field(default_factory=dict)
+    down: Slots | None = None
 
     def get_matching_object_ids(self, scope: RuleScope, directory: ObjectIndex) -> Slots:
         """Return the IDs of the objects that a rule applies to. The result is cached."""
@@ -173,10 +175,19 @@ class RuleMatchCache:
             self.removed[kind] = find_removed_objects(kind, directory)
         return self.removed[kind]
 
+    def has_down_queue(self, slots: Slots, directory: ObjectIndex) -> bool:
+        """Return whether one of these queues is down or has lost its quorum."""
+        self._refresh(directory)
+        if self.down is None:
+            queues = directory.by_slot.get(Kind.QUEUE, {}).values()
+            self.down = np.array([queue.slot for queue in queues if get_queue_traits(queue).broken], np.uint32)
+        return bool(len(self.down) and np.isin(self.down, slots).any())
+
     def _refresh(self, directory: ObjectIndex) -> None:
         if directory is self.directory and directory.revision == self.revision:
             return
         self.removed.clear()
+        self.down = None
         if directory is not self.directory:
             self.slots.clear()
         for kind, by_slot in directory.by_slot.items():

@@ -200,6 +200,18 @@ def test_live_values_load_the_evaluation_state_once():
 
 
 @pytest.mark.django_db
+def test_sum_does_not_resolve_because_a_queue_is_down():
+    broker = make_broker()
+    declare(broker, ["orders", "mails"])
+    make_rule(above=100, sum=True, resolve_after_ms=0)
+    for place, (detail, ready) in enumerate([(b"{}", 500), (b'{"state":"down"}', np.nan), (b"{}", 0)]):
+        slots.save_object_details_and_deletions(broker, Kind.QUEUE, {0: detail}, {})
+        poll(broker, place, ready=[ready, 5])
+        evaluate_rules(broker.id)
+    assert [change[1:] for change in list_changes()] == [(0, "", "firing"), (2, "firing", "ended")]
+
+
+@pytest.mark.django_db
 def test_sum_resolves_when_its_last_queue_is_deleted():
     broker = make_broker()
     declare(broker, ["orders"])
