@@ -41,7 +41,7 @@ def test_new_rule_fires_is_silenced_and_resolves(
     page.get_by_label("For at least").fill("0")
     expect(would).to_have_text(re.compile(r"This rule would have fired once in the .* [45]\d min"))
     expect(page.locator("#rule-says")).to_contain_text(
-        "Consumer lag > 2 min, or gone · Applies to queues payments.capture in payments"
+        "Consumer lag > 2 min, or gone · Applies to queue payments.capture in payments"
     )
     page.get_by_role("button", name="Save", exact=True).click()
     expect(page.get_by_role("row", name=re.compile("Consumer lag above 2 min"))).to_contain_text("Normal")
