@@ -167,7 +167,7 @@ def test_empty_list_gains_and_loses_queues_while_open(
     open_chart(page, server, vhost, ("broker", "1"), ("vhost", vhost), ("range", "5m"))
     expect(page.get_by_label("Object name")).to_be_in_viewport()
     page.get_by_role("link", name="Edit Top 5").click()
-    page.get_by_label("Name pattern").fill("late.*")
+    page.locator("main [name=include]").fill("late.*")
     assert find_axe_violations(page) == []
     page.get_by_role("button", name="Update list").click()
     expect(page.get_by_text("No queues match.")).to_be_visible()
