@@ -64,7 +64,7 @@ def test_member_who_restores_a_value_through_warren_is_not_reported(any_place: B
     answer = api.call("POST", f"/brokers/{any_place.broker.pk}/operations/permission.set", values)
     assert answer.status_code == 200, answer.content
     assert list_reverts(any_place) == []
-    assert AccessChange.objects.latest("pk").after["read"] == ".*"
+    assert AccessChange.objects.filter(user=user, vhost=vhost).latest("pk").after["read"] == ".*"
 
 
 def test_recreated_user_is_reported_with_its_author(any_place: BrokerSandbox) -> None:
