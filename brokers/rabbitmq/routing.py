@@ -91,7 +91,7 @@ class Router:
         self._internal: set[str] = set()
         definitions = {policy.name: policy.keys for policy in policies}
         for exchange in exchanges:
-            self._bound[exchange.name] = _ExchangeBindings(_get_routing_type(exchange))
+            self._bound[exchange.name] = _ExchangeBindings(get_routing_type(exchange))
             if exchange.internal is True:
                 self._internal.add(exchange.name)
             by_policy = definitions.get(exchange.policy or "", {}).get("alternate-exchange")
@@ -117,7 +117,7 @@ class Router:
             bound = self._bound[exchange]
             for key, places in bound.by_key.items():
                 budget.spend(len(places))
-                outline = _get_key_pattern_for_binding(bound.type, key)
+                outline = get_key_pattern_for_binding(bound.type, key)
                 for place in places:
                     if place.is_queue:
                         by_queue.setdefault(place.name, []).append(outline)
@@ -239,7 +239,7 @@ class Router:
                 matches += [
                     (
                         place,
-                        key.pick_more_specific_key(_get_key_pattern_for_binding(bound.type, pattern))
+                        key.pick_more_specific_key(get_key_pattern_for_binding(bound.type, pattern))
                         if is_topic
                         else build_literal_routing_key(pattern),
                     )
@@ -280,7 +280,7 @@ def get_cc_routing_keys(headers: Table) -> tuple[str, ...]:
     )
 
 
-def _get_routing_type(exchange: Exchange) -> str:
+def get_routing_type(exchange: Exchange) -> str:
     if exchange.type == "x-delayed-message":
         # This exchange delays messages, then routes them like the type named in its argument.
         delayed = exchange.declared_arguments.get("x-delayed-type")
@@ -288,7 +288,7 @@ def _get_routing_type(exchange: Exchange) -> str:
     return exchange.type
 
 
-def _get_key_pattern_for_binding(exchange_type: str, key: str) -> Key:
+def get_key_pattern_for_binding(exchange_type: str, key: str) -> Key:
     """Return the routing key or key pattern that a binding accepts, given the exchange type."""
     if exchange_type == "direct":
         return build_literal_routing_key(key)

@@ -37,7 +37,7 @@ def build_download_response(
     """Return a response that streams a file. Raises ProblemError (429) if too many streams are open."""
     release = _register_active_download(rights.user_id or 0)
     try:
-        content = _iterate_in_thread(pieces) if isinstance(request, ASGIRequest) else pieces
+        content = iterate_in_thread(pieces) if isinstance(request, ASGIRequest) else pieces
         answer = StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8")
     except BaseException:
         release()
@@ -109,7 +109,7 @@ def _register_active_download(user_id: int) -> Callable[[], None]:
     return unregister_download
 
 
-async def _iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
     """Iterate over `pieces` in the request's worker thread, so that the event loop isn't blocked."""
     step = sync_to_async(lambda: next(pieces, None))
     try:
