@@ -17,6 +17,7 @@ from brokers.rabbitmq.errors import ErrorKind, NotFoundError, NoVhostPermissions
 from brokers.rabbitmq.hosting import describe_how_to_grant_vhost_access
 from brokers.rabbitmq.http import BrokerResponse, Client, Limits, RequestStats
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
+from brokers.rabbitmq.own_queues import is_tap_queue
 from brokers.rabbitmq.streams import StreamConsumer, StreamPublisher
 from brokers.rabbitmq.structs import (
     AUTO_SCAN_TAG,
@@ -82,7 +83,7 @@ class Management:
     """A thread-safe client for one broker's management API.
 
     Every method can raise BrokerError. Methods that return lists include only the objects that the user is allowed to
-    see.
+    see. They omit the queues and bindings of Warren's live taps, unless the request names the tap's queue.
 
     To track the load on the broker, pass a `measured` callback, which is called with each request's duration and size.
     """
@@ -189,11 +190,12 @@ class Management:
 
     def list_bindings(self, vhost: str | None = None) -> list[Binding]:
         """Return the bindings, including those of the default exchange."""
-        return self._fetch_list(["bindings", *_get_vhost_segments(vhost)], Binding, vhost=vhost)
+        return _omit_tap_bindings(self._fetch_list(["bindings", *_get_vhost_segments(vhost)], Binding, vhost=vhost))
 
     def list_exchange_bindings(self, vhost: str, name: str) -> list[Binding]:
         """Return the bindings from an exchange to queues and other exchanges."""
-        return self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
+        bindings = self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
+        return _omit_tap_bindings(bindings)
 
     def list_policies(self, vhost: str | None = None) -> list[Policy]:
         return self._fetch_list(["policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)
@@ -467,11 +469,12 @@ class Management:
         """Fetch the queues in one request, falling back to pagination if the response is too large."""
         segments = ["queues", *_get_vhost_segments(vhost)]
         try:
-            return deduplicate_objects(self._fetch_list(segments, Queue, query, vhost=vhost))
+            queues = self._fetch_list(segments, Queue, query, vhost=vhost)
         except ResponseError as error:
             if error.kind is not ErrorKind.TOO_LARGE:
                 raise
-        return deduplicate_objects(list(self._iter_paginated_queues(segments, query, vhost)))
+            queues = list(self._iter_paginated_queues(segments, query, vhost))
+        return deduplicate_objects([queue for queue in queues if not is_tap_queue(queue.name)])
 
     def _iter_paginated_queues(self, segments: list[str], query: dict[str, str], vhost: str | None) -> Iterator[Queue]:
         """Yield the queues from all pages. Pages can shift between requests, so a queue may appear twice."""
@@ -511,6 +514,10 @@ def validate_path_segments(segments: Iterable[str], endpoint: Endpoint) -> None:
 def quote_path_segment(name: str) -> str:
     """Percent-encode every reserved character in a name, for use as one path segment."""
     return quote(name, safe="")
+
+
+def _omit_tap_bindings(bindings: list[Binding]) -> list[Binding]:
+    return [binding for binding in bindings if not is_tap_queue(binding.destination)]
 
 
 def _get_vhost_segments(vhost: str | None) -> list[str]:

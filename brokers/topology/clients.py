@@ -13,6 +13,7 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo, get_current_r
 from brokers.rabbitmq.clients import summarize_connections
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME
 from brokers.rabbitmq.structs import Consumer
 
 # Fetching a channel's exchanges takes one request, so only this many of the busiest channels are fetched.
@@ -45,7 +46,8 @@ def fetch_clients(api: Management) -> tuple[Client, ...]:
                 channels[channel.name] = api.fetch_channel(channel.name)
             except NotFoundError:
                 del channels[channel.name]
-    return group_connections_into_clients(api.list_connections(), channels.values(), api.list_consumers_with_prefetch())
+    connections = [one for one in api.list_connections() if one.client_provided_name != TAP_CONNECTION_NAME]
+    return group_connections_into_clients(connections, channels.values(), api.list_consumers_with_prefetch())
 
 
 def group_connections_into_clients(

@@ -27,9 +27,12 @@ from brokers.rabbitmq.operations.operation import (
 )
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.operations.undo_steps import UndoPlan, plan_undo
+from brokers.rabbitmq.own_queues import is_tap_queue
 
 _SLOW_LIMITS: Final = Limits(connect=2.5, read=110.0, total=115.0)
 _NO_RESPONSE: Final = frozenset({ErrorKind.TOO_SLOW, ErrorKind.RESET, ErrorKind.TRUNCATED})
+# The field that names a queue in the lists under each API path.
+_QUEUE_NAME_KEYS: Final = {"queues": "name", "bindings": "destination", "exchanges": "destination"}
 
 
 class OutcomeUnknownError(BrokerError):
@@ -83,7 +86,7 @@ class OperationCalls:
         self.api = Management(client.endpoint, client=client)
 
     def fetch_json(self, *segments: str, **query: str) -> Any:
-        """Return the JSON at an API path, or None for a 404."""
+        """Return the JSON at an API path, or None for a 404. Lists omit the queues and bindings of live taps."""
         answer = self.api.get(segments, query)
         if answer.status == HTTPStatus.NOT_FOUND:
             self.api.raise_if_proxy_mishandles_slashes(answer)
@@ -91,7 +94,11 @@ class OperationCalls:
         if answer.status != HTTPStatus.OK:
             raise response_errors.build_status_error(answer, self.client.endpoint, missing_tag="administrator")
         with response_errors.translate_decode_errors(answer, self.client.endpoint):
-            return msgspec.json.decode(answer.body)
+            document = msgspec.json.decode(answer.body)
+        if isinstance(document, list) and segments[0] in _QUEUE_NAME_KEYS:
+            key = _QUEUE_NAME_KEYS[segments[0]]
+            return [row for row in document if not (key in row and is_tap_queue(row[key]))]
+        return document
 
     def prepare_change(self, step: Step) -> Change:
         """Build the request for an operation, based on the current state of the object that it changes.

@@ -11,7 +11,7 @@ import numpy as np
 
 from brokers import clock
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.own_queues import is_own_queue
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
 from brokers.teams.suggestions import OwnerSuggester, QueueConsumer, Suggestion
@@ -37,7 +37,10 @@ def _fetch_consumers(api: Management, broker: Broker) -> FetchedConsumers:
     by_queue: dict[ObjectName, set[QueueConsumer]] = defaultdict(set)
     for consumer in consumers:
         channel = consumer.channel
-        service = QueueConsumer.from_connection(clients.get(channel.connection_name or "", ""), channel.user or "")
+        client = clients.get(channel.connection_name or "", "")
+        if client == TAP_CONNECTION_NAME:
+            continue
+        service = QueueConsumer.from_connection(client, channel.user or "")
         by_queue[ObjectName(consumer.queue.vhost, consumer.queue.name)].add(service)
     cache_s = max(_MIN_CACHE_S, compute_cache_ttl_seconds(len(consumers) + len(clients), broker.budget_percent))
     return FetchedConsumers(at_ms=clock.now_ms(), by_queue=dict(by_queue), kept_s=cache_s)
