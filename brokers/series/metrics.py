@@ -87,6 +87,8 @@ DISCARDED = {
     for queue_type in ("classic", "quorum")
     if (reason, queue_type) != ("delivery_limit", "classic")
 }
+# A snapshot column, not a metric: 1 while a live tap has a queue, whose dropped copies the counters above include.
+HAS_TAP_QUEUE = "has_tap_queue"
 
 METRICS: dict[Kind, tuple[Metric, ...]] = {
     Kind.QUEUE: (

@@ -29,6 +29,7 @@ from brokers.rabbitmq.errors import (
     quote_name,
 )
 from brokers.rabbitmq.management import Management, RequestStats
+from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
 from brokers.rabbitmq.streams import StreamConsumer
 from brokers.rabbitmq.structs import Binding, Consumer, Exchange, Node, Overview, Policy, Queue, Vhost
 from brokers.registry.connections import BrokerClients
@@ -65,6 +66,8 @@ class BrokerDefinitions:
     bindings_wanted: bool = False
     # Not requested if there are too many.
     consumers: list[Consumer] | None = None
+    # Warren's live taps, which `consumers` omits.
+    tap_consumers: list[Consumer] = field(default_factory=list)
     channels: list[ChannelInfo] | None = None
     channels_missing: str = ""
     stuck: StuckConsumers = field(default_factory=dict)
@@ -150,7 +153,7 @@ def fetch_definitions(
         )
     totals = declared.overview.totals if declared.overview is not None else None
     if totals is not None and (totals.consumers or 0) <= MOST_CONSUMERS:
-        declared.consumers = asking.fetch_or_record_error("its consumers", api.list_consumers_with_prefetch)
+        _fetch_consumers(declared, asking)
     if totals is not None:
         _fetch_channels(declared, asking, totals.channels or 0)
     _fetch_stream_consumers(declared, asking)
@@ -189,6 +192,13 @@ class _DefinitionsFetcher:
         self.answered += 1
         self.declared.unanswered.remove(what)
         return answer
+
+
+def _fetch_consumers(declared: BrokerDefinitions, asking: _DefinitionsFetcher) -> None:
+    consumers = asking.fetch_or_record_error("its consumers", asking.api.list_consumers_with_prefetch)
+    if consumers is not None:
+        declared.consumers = [one for one in consumers if one.consumer_tag != TAP_CONSUMER_TAG]
+        declared.tap_consumers = [one for one in consumers if one.consumer_tag == TAP_CONSUMER_TAG]
 
 
 def _fetch_channels(declared: BrokerDefinitions, asking: _DefinitionsFetcher, channels: int) -> None:

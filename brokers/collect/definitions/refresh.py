@@ -21,7 +21,7 @@ from brokers.collect.definitions.clients import Client
 from brokers.collect.definitions.dead_letter_overrides import load_broker_overrides
 from brokers.collect.definitions.fetch import BrokerDefinitions, fetch_definitions
 from brokers.collect.definitions.object_details import ReportedObjects, convert_definitions_to_object_details
-from brokers.collect.definitions.stream_positions import update_stream_positions
+from brokers.collect.definitions.stream_positions import list_tapped_streams, update_stream_positions
 from brokers.collect.fetching import same_cluster
 from brokers.collect.models import PollState
 from brokers.collect.outcome import PollOutcome
@@ -153,7 +153,8 @@ def _summarize_stream_consumers(
         declared.stream_consumers, at_ms, estimate_message_ages, declared.streams_missing, streams=has_streams
     )
     before = streams.decode_stream_consumers(state.stream_readers if state else b"").positions
-    return msgspec.structs.replace(summary, positions=update_stream_positions(before, declared, directory, at_ms))
+    positions = update_stream_positions(before, declared, directory, at_ms)
+    return msgspec.structs.replace(summary, positions=positions, tapped=list_tapped_streams(declared, directory))
 
 
 def _register_new_objects(broker: Broker, declarations: ReportedObjects, directory: ObjectIndex, now: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import Final
@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.collect.responses.streams import KEPT
+from brokers.collect.responses.streams import KEPT, TappedStream
 from brokers.lag.streams.positions import StreamPositions, Subscription, update_positions
 from brokers.libraries.client_names import normalize_client_name
 from brokers.nul_characters import replace_nul_characters
@@ -64,6 +64,16 @@ def update_stream_positions(
             after[slot] = new
             room -= size
     return after
+
+
+def list_tapped_streams(declared: BrokerDefinitions, directory: ObjectIndex) -> tuple[TappedStream, ...]:
+    """Return the streams that live taps are reading. Other taps read their own queues, which have no IDs."""
+    tapped = []
+    for queue, taps in Counter(one.queue for one in declared.tap_consumers).items():
+        slot = directory.get_object_id(Kind.QUEUE, queue.vhost, queue.name)
+        if slot is not None:
+            tapped.append(TappedStream(slot, taps, sum(one.queue == queue for one in declared.consumers or ())))
+    return tuple(tapped)
 
 
 def _iter_stream_subscriptions(declared: BrokerDefinitions) -> Iterator[tuple[QueueRef, Subscription]]:

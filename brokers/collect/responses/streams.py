@@ -40,6 +40,14 @@ class StreamReader(msgspec.Struct, frozen=True, omit_defaults=True):
     consumed: int | None = None
 
 
+class TappedStream(msgspec.Struct, frozen=True):
+    """The consumer counts of a stream that Warren's live taps are reading."""
+
+    slot: int
+    taps: int
+    other_consumers: int
+
+
 class StreamReaderSummary(msgspec.Struct, frozen=True):
     """A broker's stream consumers, highest lag first.
 
@@ -56,6 +64,7 @@ class StreamReaderSummary(msgspec.Struct, frozen=True):
     streams: bool | None = None
     # By stream ID. These include AMQP consumers, and consumers that have left.
     positions: dict[int, StreamPositions] = {}
+    tapped: tuple[TappedStream, ...] = ()
 
     def filter_by_stream(self, vhost: str, stream: str) -> tuple[StreamReader, ...]:
         """Return the consumers of one stream, sorted by consumer group and then by descending lag."""

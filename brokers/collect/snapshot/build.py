@@ -7,7 +7,7 @@ total that includes them. Message totals are also unknown if they include a queu
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -22,6 +22,7 @@ from brokers.collect.responses.families import (
     UNCONFIRMED,
     VHOST_COUNTERS,
 )
+from brokers.collect.responses.streams import TappedStream
 from brokers.collect.responses.types import NO_SAMPLES, NodeReport, Samples, Scrape
 from brokers.collect.snapshot import counters
 from brokers.collect.snapshot.counter_source import CounterBaseline, CounterSource
@@ -35,6 +36,7 @@ from brokers.collect.snapshot.queues import (
     sum_across_nodes,
 )
 from brokers.collect.snapshot.slot_positions import sum_by_object_id
+from brokers.collect.snapshot.taps import flag_tap_queues, subtract_tap_consumers
 from brokers.collect.snapshot.unavailable import UnavailableQueues, find_unavailable_queues
 from brokers.collect.snapshot.vhosts import build_vhost_table
 from brokers.lag.queue_roles import get_queue_roles
@@ -72,7 +74,12 @@ class BuiltSnapshot:
 
 
 def build_snapshot(
-    scrape: Scrape, labels: LabelCache, base: CounterBaseline, reading: CounterSource, version: str = ""
+    scrape: Scrape,
+    labels: LabelCache,
+    base: CounterBaseline,
+    reading: CounterSource,
+    version: str = "",
+    tapped: Sequence[TappedStream] = (),
 ) -> BuiltSnapshot:
     """Build a snapshot from a poll's responses. Every reported object must already have an ID."""
     scrape = replace(scrape, exposed=_replace_negative_samples_with_nan(scrape.exposed))
@@ -88,6 +95,7 @@ def build_snapshot(
         counters_exposed=reading.counters_exposed,
         release=parse_major_minor_version(version),
     )
+    queues = replace(queues, table=subtract_tap_consumers(queues.table, tapped))
     node_table, node_parts = _build_node_table(scrape, labels, nodes, queues.leaders)
     base = _discard_counters_if_broker_replaced(scrape, node_table, base)
     parts = counters.keep_counters_of_absent_nodes(_collect_raw_counters(scrape, reading, node_parts), base.parts)
@@ -312,7 +320,7 @@ def _build_broker_table(
                 counter, tallies, base.parts, before, restarted, nodes=labels.node_count
             )
         )
-    return _build_table_from_rows(Kind.BROKER, {0: row})
+    return flag_tap_queues(_build_table_from_rows(Kind.BROKER, {0: row}), scrape, labels)
 
 
 def _sum_over_nodes(scrape: Scrape, family: str) -> float:

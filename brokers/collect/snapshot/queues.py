@@ -132,7 +132,7 @@ def _build_table_from_scrape(
             )
     elif listed is not None:
         is_reported = _merge_management_api_metrics(columns, is_reported, listed.table, slots, scrape)
-    leaders = {node: len(own) - int(np.isin(own, deleted).sum()) for node, own in led.items()}
+    leaders = {node: int((own >= 0).sum()) - int(np.isin(own, deleted).sum()) for node, own in led.items()}
     is_redeclared = bool(len(labels.select_lasting_queue_ids(deleted)))
     return QueueTable(Table(labels.placing.to_uint32(slots), columns), is_reported, contested, is_redeclared, leaders)
 

@@ -50,15 +50,15 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses, *, is_colle
     base = previous_snapshots.load_counter_baseline(
         broker.id, broker.poll_state.base_snapshot, broker.poll_state.base_parts
     )
-    built = build_snapshot(answers, labels, base, reading, responses.check.capabilities.version)
+    streams = decode_stream_consumers(broker.poll_state.stream_readers)
+    built = build_snapshot(answers, labels, base, reading, responses.check.capabilities.version, streams.tapped)
     labels.record_vanished_queues(built.frame.table(Kind.QUEUE).slots)
     poll.tallies = growth.capture_node_counters(answers, base.tallies)
     poll.refresh = determine_refresh_urgency(
         broker.id, build_definitions_fingerprint(built, answers, labels), poll.began_ms
     )
-    positions = decode_stream_consumers(broker.poll_state.stream_readers).positions
     facts = derived_columns.PollInputs(
-        reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers), positions
+        reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers), streams.positions
     )
     frame = derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
     if is_collecting:

@@ -17,11 +17,13 @@ from brokers.lag.exits.routes import ExitRoutes
 from brokers.lag.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
 from brokers.lag.statistics_interval import BEAT_MS, Floats
 from brokers.rabbitmq.dead_letter_routes import Reason
-from brokers.series.metrics import DISCARDED
+from brokers.series.metrics import DISCARDED, HAS_TAP_QUEUE
 
 _MIN_READINGS = 5
 # The last readings are also judged alone, so that an earlier disturbance doesn't hide a loss.
 _RECENT_READINGS = 15
+# The counters that include the copies that a live tap's queue drops.
+_TAP_COUNTERS = (DISCARDED["maxlen", "classic"], DISCARDED["expired", "classic"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +130,8 @@ def _add_losses(
         # A temporary queue can come and go between two readings.
         deleted = _read_counter(readings, "queues_deleted")
         has_unseen = not counter.endswith("quorum") and deleted is not None and deleted[-1] > 0
-        is_excused = has_unseen or (possible & is_temporary & ~named).any()
+        has_tap = counter in _TAP_COUNTERS and any(one.totals.get(HAS_TAP_QUEUE) == 1 for one in readings)
+        is_excused = has_unseen or has_tap or (possible & is_temporary & ~named).any()
         matches = _match_count(found, possible, counted[-1] - counted[1])
         if reason in {Reason.EXPIRED, Reason.MAXLEN}:
             # Such a match can be a coincidence: with a temporary queue, or with a loss that the period cuts in two.

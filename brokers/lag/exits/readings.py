@@ -19,7 +19,7 @@ from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_s
 from brokers.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.series.compact import KEEP_MS
 from brokers.series.current import find_common_indexes
-from brokers.series.metrics import DISCARDED, STOCKS, Kind
+from brokers.series.metrics import DISCARDED, HAS_TAP_QUEUE, STOCKS, Kind
 from brokers.series.models import Snapshot as StoredSnapshot
 
 logger = logging.getLogger(__name__)
@@ -32,6 +32,7 @@ _BROKER_COLUMNS = frozenset(
         *DISCARDED.values(),
         *(f"dead_lettered_{reason}" for reason, _ in DISCARDED),
         "queues_deleted",
+        HAS_TAP_QUEUE,
         "statistics_interval",
     }
 )
