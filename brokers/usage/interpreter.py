@@ -8,6 +8,7 @@ from typing import Final
 from brokers.libraries.client_names import normalize_client_name
 from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
 from brokers.rabbitmq.channels import get_client_library
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, is_tap_queue
 from brokers.registry.temporary_queues import is_temporary_queue
 from brokers.usage import events
 from brokers.usage.authors import AuthoredChange, hash_object_identity
@@ -35,6 +36,11 @@ _CHANGES: Final[dict[str, tuple[str, ...]]] = {
 }
 
 
+def is_tap_connection(user: str, client: str, management_user: str) -> bool:
+    """Return whether a connection is a live tap. Any client can choose the name, so the user must match too."""
+    return client == TAP_CONNECTION_NAME and user == management_user
+
+
 class EventInterpreter:
     """Converts broker events into records of user activity.
 
@@ -42,8 +48,9 @@ class EventInterpreter:
     The caller saves both attributes, and then calls `start_batch`.
     """
 
-    def __init__(self, channels: ChannelTracker) -> None:
+    def __init__(self, channels: ChannelTracker, management_user: str = "") -> None:
         self.channels = channels
+        self._management_user = management_user
         self.batch = ActivityBatch()
         self.changes: dict[AuthoredChange, int] = {}
 
@@ -59,7 +66,7 @@ class EventInterpreter:
         if routing_key in _CHANGES:
             kind, *fields = _CHANGES[routing_key]
             self._record_author(routing_key, event, at_ms, kind, *(get_text_field(event, field) for field in fields))
-        elif handler := _HANDLERS.get(routing_key):
+        elif (handler := _HANDLERS.get(routing_key)) and not self._is_tap_operation(event):
             handler(self, routing_key, event, at_ms)
 
     def handle_log_message(self, body: bytes, at_ms: int) -> None:
@@ -84,7 +91,8 @@ class EventInterpreter:
         )
         if pid := parse_pid(get_text_field(event, "pid")):
             self.channels.record_connection_opened(pid, get_text_field(event, "name"), client)
-        if (user := get_text_field(event, "user")) in INTERNAL_USERS:
+        user = get_text_field(event, "user")
+        if user in INTERNAL_USERS or is_tap_connection(user, client, self._management_user):
             return
         vhost, host = get_text_field(event, "vhost"), events.parse_host(get_text_field(event, "peer_host"))
         protocol = events.normalize_protocol(event.get("protocol"))
@@ -102,7 +110,7 @@ class EventInterpreter:
         pid, user = parse_pid(get_text_field(event, "pid")), get_text_field(event, "user")
         if pid and user not in INTERNAL_USERS:
             client = self.channels.get_client_label(parse_pid(get_text_field(event, "connection")))
-            if client != LISTENER_NAME:
+            if client != LISTENER_NAME and not is_tap_connection(user, client, self._management_user):
                 channel = OpenChannel(user, get_text_field(event, "vhost"), client, at_ms)
                 self.channels.record_channel_opened(pid, channel)
 
@@ -156,6 +164,13 @@ class EventInterpreter:
         is_temporary = kind == "queue" and self.batch.is_temporary.get((vhost, destination))
         if not is_temporary and not build_regex_for_generated_name(destination):
             self._record_author(routing_key, event, at_ms, "binding", vhost, source, destination)
+
+    def _is_tap_operation(self, event: Event) -> bool:
+        """Return whether the management user declared, bound, consumed or deleted something for a live tap."""
+        if get_text_field(event, _ACTOR) != self._management_user:
+            return False
+        names = (get_text_field(event, field) for field in ("name", "destination_name"))
+        return get_text_field(event, "consumer_tag") == TAP_CONSUMER_TAG or any(map(is_tap_queue, names))
 
     def _record_operation(self, event: Event, operation: UsageOperation, kind: str, name: str, at_ms: int) -> None:
         if (user := get_text_field(event, _ACTOR)) not in INTERNAL_USERS:

@@ -19,7 +19,7 @@ from brokers.registry.models import Broker
 from brokers.usage import coverage, store
 from brokers.usage.channels import ChannelTracker
 from brokers.usage.events import normalize_protocol
-from brokers.usage.interpreter import INTERNAL_USERS
+from brokers.usage.interpreter import INTERNAL_USERS, is_tap_connection
 from brokers.usage.models import CoveredPeriod, UsageState
 from brokers.usage.operations import UsageOperation, UsageSource
 from brokers.usage.store import ActivityBatch, ActivityKey
@@ -63,7 +63,7 @@ def _record_connections_and_consumers(
 ) -> None:
     clients = get_http_clients_or_raise(broker)
     connections = Management(clients.endpoint, client=clients.patient).list_connection_summaries()
-    connections = [connection for connection in connections if (connection.user or "") not in INTERNAL_USERS]
+    connections = [connection for connection in connections if _counts_as_usage(broker, connection)]
     batch = ActivityBatch()
     batch.is_temporary.update((name, True) for name in find_temporary_queues(definitions))
     for connection in connections:
@@ -77,6 +77,12 @@ def _record_connections_and_consumers(
     _record_unidentified_client_activity(batch, unjoined, definitions.channels, definitions.consumers or (), now)
     store.save_batch(broker.pk, batch)
     coverage.mark_data_source_running(broker.pk, UsageSource.POLLING, now)
+
+
+def _counts_as_usage(broker: Broker, connection: ConnectionInfo) -> bool:
+    user = connection.user or ""
+    is_tap = is_tap_connection(user, connection.client_provided_name, broker.acting_username or broker.username)
+    return user not in INTERNAL_USERS and not is_tap
 
 
 def _add_connection_to_batch(batch: ActivityBatch, connection: ConnectionInfo, now: int) -> None:

@@ -51,7 +51,7 @@ class ListenerSession:
         self._queue = state.queue.encode()
         self._channel = connection.channel()
         self._channels = ChannelTracker(bytes(state.channels))
-        self._interpreter = EventInterpreter(self._channels)
+        self._interpreter = EventInterpreter(self._channels, self._broker.acting_username or self._broker.username)
         self._sampler = ChannelSampler(self._broker, self._channels)
         self._log_error: str | None = None
         self._last_tag = self._unacked = 0
