@@ -1,4 +1,4 @@
-"""Models for body schemas, decoding rules, masking rules, failure mappings and saved header edits."""
+"""Models for body schemas, decoding rules, masking rules, failure mappings, the trace link and saved header edits."""
 
 from __future__ import annotations
 
@@ -97,6 +97,12 @@ class FailureMapping(models.Model):
 
     class Meta:
         ordering: ClassVar[list[str]] = ["pattern"]
+
+
+class TraceLink(models.Model):
+    """The URL template that links messages to a tracing tool. The only row has the ID 1."""
+
+    url_template = models.TextField(blank=True, default="")
 
 
 class SavedHeaderEdit(models.Model):

@@ -1,4 +1,4 @@
-"""Loads the current body schemas, decoding rules, masking rules and failure mappings.
+"""Loads the current body schemas, decoding rules, masking rules, failure mappings and trace link.
 
 They are read from the database on every call, so all processes see changes immediately. Only the result of compiling
 them is cached.
@@ -16,7 +16,7 @@ from brokers.content.decoding.avro import AvroSchema
 from brokers.content.decoding.protobuf import ProtobufSchema
 from brokers.content.decoding.selection import Decoder, Decoders, Schema
 from brokers.content.masking.rules import Rules
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
 from brokers.libraries.mapping import FieldPaths
 
 # Increase this when decoding or masking gives a different result, so that stored scans are analyzed again.
@@ -32,6 +32,7 @@ class ContentSettings:
 
     - `version`: a hash that changes with the rules, the schemas and the code that applies them.
     - `last_name_rule`: the ID of the newest rule that masks by field name or path, or 0 if there is none.
+    - `trace_url_template`: empty if not set. It isn't part of `version`, because stored scans don't depend on it.
     """
 
     decoders: Decoders = NO_DECODERS
@@ -39,6 +40,7 @@ class ContentSettings:
     version: str = ""
     last_name_rule: int = 0
     failure_mappings: tuple[tuple[str, FieldPaths], ...] = ()
+    trace_url_template: str = ""
 
     def find_failure_mapping(self, queue: str) -> FieldPaths | None:
         """Return the mapping whose pattern matches a queue's name most specifically, if any."""
@@ -62,8 +64,18 @@ def load_settings() -> ContentSettings:
     mappings = tuple((row.pattern, FieldPaths(row.error, row.trace, row.source_queue, row.group_by)) for row in rows)
     version = blake2b(repr((_CODE_VERSION, masking, decoding, digests, *mappings)).encode(), digest_size=8).hexdigest()
     return ContentSettings(
-        _build_decoders(decoding, digests), _compile_rules(masking), version, last_name_rule, mappings
+        _build_decoders(decoding, digests),
+        _compile_rules(masking),
+        version,
+        last_name_rule,
+        mappings,
+        load_trace_url_template(),
     )
+
+
+def load_trace_url_template() -> str:
+    """Return the trace link's URL template, or "" if none is set."""
+    return TraceLink.objects.filter(pk=1).values_list("url_template", flat=True).first() or ""
 
 
 def parse_schema(body_format: str, content: bytes) -> Schema:

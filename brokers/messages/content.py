@@ -152,6 +152,10 @@ class Content:
         return len(self._original.body)
 
     @property
+    def trace_url_template(self) -> str:
+        return self._reader.settings.trace_url_template
+
+    @property
     def group_key(self) -> str:
         """The key of this message's failure group, which is the same for all messages with the same cause.
 

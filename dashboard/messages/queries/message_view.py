@@ -14,6 +14,7 @@ from django.utils.html import escape
 from django.utils.safestring import SafeString
 
 from brokers.content.decoding.body import Body, BodyForm
+from brokers.content.trace_links import build_trace_url
 from brokers.messages.bodies import escape_control_characters, format_body
 from brokers.messages.content import MASK, Content
 from brokers.messages.death_history import restore_death_header
@@ -79,6 +80,7 @@ class MessageView:
 
     - `start`: a one-line preview of the body.
     - `download`: a `data:` URL for downloading the message, or empty if the message is too large.
+    - `trace_url`: the message's trace in the user's tracing tool, or empty.
     """
 
     number: int
@@ -103,6 +105,7 @@ class MessageView:
     archive_id: int | None = None
     note: str = ""
     masked: int = 0
+    trace_url: str = ""
 
 
 def build_message_view(
@@ -139,6 +142,7 @@ def build_message_view(
         archive_id=archive_id,
         note=note,
         masked=content.masked_value_count,
+        trace_url=build_trace_url(content.trace_url_template, properties.headers),
     )
 
 
