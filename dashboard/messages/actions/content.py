@@ -1,4 +1,4 @@
-"""Audited actions on the rules and schemas that mask and decode message bodies.
+"""Audited actions on the rules and schemas that mask and decode message bodies, and on the trace link.
 
 Each action requires the administrator role on all brokers.
 """
@@ -16,7 +16,8 @@ from django.db.models import ProtectedError
 from brokers.content.decoding.values import SchemaError
 from brokers.content.masking.detectors import DETECTORS, RECOMMENDED
 from brokers.content.masking.rules import RuleError, validate_masking_rule
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
+from brokers.content.trace_links import TraceTemplateError, validate_trace_template
 from brokers.content.uploads import read_uploaded_schema
 from brokers.libraries.mapping import FIELD_PATH, FieldPaths
 from brokers.units.plurals import format_count_with_noun, pluralize
@@ -156,6 +157,19 @@ def save_failure_mapping(actor: Actor, pattern: str, paths: FieldPaths, mapping_
 def delete_failure_mapping(actor: Actor, mapping: FailureMapping) -> None:
     with _audit_action(actor, "failure_mapping.delete", mapping.pattern):
         FailureMapping.objects.filter(pk=mapping.pk).delete()
+
+
+def save_trace_link(actor: Actor, url_template: str) -> None:
+    """Set the trace link's URL template. An empty template removes the link. Raises InvalidFieldError."""
+    # Only a valid template is audited, because an invalid one may contain a password.
+    with _audit_action(actor, "trace_link.save", "Trace link") as done:
+        if url_template:
+            try:
+                validate_trace_template(url_template)
+            except TraceTemplateError as error:
+                raise InvalidFieldError("url_template", str(error)) from error
+        TraceLink.objects.update_or_create(pk=1, defaults={"url_template": url_template})
+        done.detail = f"Set the URL template to {url_template}" if url_template else "Removed the trace link."
 
 
 def _audit_action(actor: Actor, action: str, subject: str, **intent: Any) -> AbstractContextManager[AuditedAction]:

@@ -1,4 +1,4 @@
-"""API endpoints for masking rules, schemas and decoding rules."""
+"""API endpoints for masking rules, schemas, decoding rules and the trace link."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from pydantic import Field
 
 from brokers.content.masking.detectors import DETECTORS
 from brokers.content.models import BodySchema, DecodingRule, MaskingRule
+from brokers.content.settings import load_trace_url_template
+from brokers.content.trace_links import MAX_TEMPLATE_LENGTH
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, text_from_json
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
@@ -89,6 +91,15 @@ class SavedDecodingRule(Schema):
     format: str
     schema_name: str
     type: str
+
+
+class TraceLinkSettings(StrictSchema):
+    """The link from a message's `traceparent` header to a tracing tool."""
+
+    url_template: Text = Field(
+        max_length=MAX_TEMPLATE_LENGTH,
+        description="An HTTP(S) URL with `{trace_id}`, and optionally `{span_id}`. Empty for no link.",
+    )
 
 
 @router.get(
@@ -216,6 +227,22 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     acting.delete_decoding_rule(get_api_actor(request), get_object_or_404(DecodingRule, pk=rule_id))
     return Status(HTTPStatus.NO_CONTENT, None)
+
+
+@router.get("/trace-link", operation_id="get_trace_link", response=TraceLinkSettings, summary="Get the trace link")
+def get_trace_link(request: HttpRequest) -> TraceLinkSettings:
+    """Get the trace link's URL template. Requires the administrator role on all brokers."""
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
+    return TraceLinkSettings(url_template=load_trace_url_template())
+
+
+@router.put("/trace-link", operation_id="set_trace_link", response=TraceLinkSettings, summary="Set the trace link")
+def set_trace_link(request: HttpRequest, body: TraceLinkSettings) -> TraceLinkSettings:
+    """Set or clear the trace link's URL template. Requires the administrator role on all brokers."""
+    url_template = body.url_template.strip()
+    with _convert_field_errors_to_422():
+        acting.save_trace_link(get_api_actor(request), url_template)
+    return TraceLinkSettings(url_template=url_template)
 
 
 @contextmanager

@@ -11,6 +11,7 @@ from django.core.files.uploadedfile import UploadedFile
 
 from brokers.content.masking.detectors import DETECTORS
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.content.trace_links import EXAMPLE_TEMPLATE, MAX_TEMPLATE_LENGTH
 from brokers.content.uploads import MAX_UPLOAD_BYTES
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Choice, Text
@@ -132,6 +133,16 @@ class FailureMappingForm(Form):
     )
     group_by = Text(
         "Also group by", "Each value gets its own failure group.", example="body.tenant", mono=True, max_length=255
+    )
+
+
+class TraceLinkForm(Form):
+    url_template = Text(
+        "URL template",
+        "Leave blank to remove the link.",
+        example=EXAMPLE_TEMPLATE,
+        rows=4,
+        max_length=MAX_TEMPLATE_LENGTH,
     )
 
 

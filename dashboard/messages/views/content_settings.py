@@ -15,6 +15,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
 from brokers.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.content.settings import load_trace_url_template
 from brokers.libraries.mapping import FieldPaths
 from brokers.messages.content import load_content_reader
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -29,6 +30,7 @@ from dashboard.messages.forms.content import (
     MaskingRuleForm,
     MaskingTestForm,
     SchemaForm,
+    TraceLinkForm,
 )
 from dashboard.messages.queries.message_view import render_body
 
@@ -98,10 +100,11 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
 @_get_or_post
 @require_global_admin
 def decoding_page(request: HttpRequest) -> HttpResponse:
-    """List the schemas, decoding rules and failure mappings."""
+    """List the schemas, decoding rules and failure mappings, and show the trace link."""
     rules = DecodingRule.objects.select_related("schema").defer("schema__content", "schema__types")
     context = {
         "schemas": BodySchema.objects.defer("content"),
+        "trace_url_template": load_trace_url_template(),
         "mappings": FailureMapping.objects.all(),
         "rules": sorted(rules, key=lambda rule: DecodingRule.Match.values.index(rule.match)),
     }
@@ -195,6 +198,19 @@ def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpRespons
     )
 
 
+@_get_or_post
+@require_global_admin
+def edit_trace_link(request: HttpRequest) -> HttpResponse:
+    form = TraceLinkForm(_get_post_data(request), initial={"url_template": load_trace_url_template()})
+    if _run_action_if_form_is_valid(
+        form, lambda: acting.save_trace_link(get_request_actor(request), **form.cleaned_data)
+    ):
+        verb = "Saved" if form.cleaned_data["url_template"] else "Removed"
+        messages.success(request, f"{verb} the trace link.")
+        return redirect("pages:decoding")
+    return _render_form(request, "messages/content/trace_link.html", form)
+
+
 def _get_post_data(request: HttpRequest) -> Any:
     return request.POST if request.method == "POST" else None
 
@@ -244,4 +260,5 @@ urlpatterns: list[URLPattern] = [
     path("settings/decoding/mappings/add", edit_failure_mapping, name="decoding_add_mapping"),
     path("settings/decoding/mappings/<id:mapping_id>", edit_failure_mapping, name="decoding_edit_mapping"),
     path("settings/decoding/mappings/<id:mapping_id>/delete", delete_failure_mapping, name="decoding_delete_mapping"),
+    path("settings/decoding/trace-link", edit_trace_link, name="decoding_trace_link"),
 ]

@@ -189,6 +189,11 @@ def iter_general_actions(rights: Rights, brokers: list[VisibleBrokerState], vhos
         yield PaletteEntry("Add member", reverse("pages:user_add"), "user", keywords="new create invite user")
     for actions in per_broker:
         yield from (entry for entry, common in actions if not common)
+    if rights.is_global_admin:
+        keywords = "tracing traceparent opentelemetry jaeger tempo zipkin datadog honeycomb"
+        yield PaletteEntry(
+            "Edit trace link…", reverse("pages:decoding_trace_link"), "bolt", dialog=True, keywords=keywords
+        )
 
 
 def _iter_broker_actions(rights: Rights, broker: VisibleBrokerState, vhost: str) -> Iterator[tuple[PaletteEntry, bool]]:
