@@ -30,3 +30,11 @@ class ArchiveUnreadableError(ContentUnavailableError):
 
 class MessageGoneError(ContentUnavailableError):
     """The message left the archive while it was being loaded."""
+
+
+class TapError(Exception):
+    """A live tap can't start or continue. `detail` is shown to the user."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail

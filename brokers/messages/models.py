@@ -480,3 +480,16 @@ class MemoryReservation(models.Model):
     queue = models.TextField()
     size = models.BigIntegerField(default=0)
     claimed_until_ms = models.BigIntegerField(default=0)
+
+
+class TapSlot(models.Model):
+    """A lease on one of a broker's live taps. See `brokers.messages.tap.slots`."""
+
+    # Without a constraint, the previous release can still delete a broker.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    number = models.PositiveSmallIntegerField()
+    claim = models.CharField(max_length=16, default="")
+    claimed_until_ms = models.BigIntegerField(default=0)
+
+    class Meta:
+        constraints = (models.UniqueConstraint(fields=["broker", "number"], name="one_tap_per_slot"),)

@@ -34,6 +34,7 @@ class Requirement(StrEnum):
     CONFIGURE_SAFETY = "configure on warren.safety.*"
     CONFIGURE_PROBE = "configure on warren.probe.*"
     CONFIGURE_LOAD = "configure on warren.load.*"
+    CONFIGURE_TAP = "configure on warren.tap.*"
     CONFIGURE = "configure on all names"
 
 
@@ -42,6 +43,7 @@ CONFIGURE_PREFIXES = {
     Requirement.CONFIGURE_SAFETY: "warren.safety.",
     Requirement.CONFIGURE_PROBE: "warren.probe.",
     Requirement.CONFIGURE_LOAD: "warren.load.",
+    Requirement.CONFIGURE_TAP: "warren.tap.",
     Requirement.CONFIGURE: "connection-test.",
 }
 TOPIC_NEEDS = frozenset({Requirement.TOPIC_READ, Requirement.TOPIC_WRITE})
@@ -87,6 +89,7 @@ FEATURES = (
         "Safety queue for messages at their delivery limit",
         (Requirement.POLICYMAKER, Requirement.CONFIGURE_SAFETY, Requirement.READ),
     ),
+    Feature("Watch live", (Requirement.CONFIGURE_TAP, Requirement.READ, Requirement.WRITE, Requirement.TOPIC_READ)),
     Feature("Flow probe", (Requirement.CONFIGURE_PROBE, Requirement.READ, Requirement.WRITE)),
     Feature("Load test", (Requirement.CONFIGURE_LOAD, Requirement.READ, Requirement.WRITE)),
     POLICIES,

@@ -175,8 +175,12 @@ class Router:
         The default exchange is only followed for exact keys, because a pattern could name any queue. Raises
         BudgetSpentError if the search takes too many steps.
         """
-        hops = self._walk_exchanges(exchange, (key,), None, budget)
+        hops = self.trace_possible_routes(exchange, key, budget)
         return frozenset((hop.place.name, hop.key) for hop in hops if hop.place.is_queue)
+
+    def trace_possible_routes(self, exchange: str, key: Key, budget: StepBudget) -> list[Hop]:
+        """Return each step that a message with a matching key could take. Raises BudgetSpentError."""
+        return self._walk_exchanges(exchange, (key,), None, budget)
 
     def _walk_exchanges(
         self, start: str, keys: tuple[Key, ...], headers: Mapping[str, Any] | None, budget: StepBudget

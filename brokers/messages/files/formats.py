@@ -13,7 +13,9 @@ from brokers.messages.content import validate_message_is_unmasked
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 
 # Fields that describe a delivery, not the message.
-_WARREN_EXTRAS: Final = frozenset({"position", "redelivered", "delivery_count", "offset", "inbox_id", "decoded"})
+_WARREN_EXTRAS: Final = frozenset(
+    {"position", "redelivered", "delivery_count", "offset", "inbox_id", "decoded", "received_at"}
+)
 _PAYLOAD_FIELDS: Final = frozenset({"payload", "payload_bytes", "payload_encoding"})
 _API_FIELDS: Final = _PAYLOAD_FIELDS | {"exchange", "routing_key", "properties", "redelivered", "message_count"}
 _RABTAP_PROPERTIES: Final = {

@@ -11,17 +11,18 @@ A search matches if a message contains it as typed, or if each of its terms matc
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import translate
 from typing import Final
 
+import msgspec
 import numpy as np
 
 from brokers.messages.models import Scan
-from brokers.messages.scans.extract import ERROR, SEPARATOR
+from brokers.messages.scans.extract import ERROR, SEPARATOR, IndexEntry
 from brokers.messages.scans.index import Mask, ScanIndex
-from brokers.messages.scans.values import Fields, decode_column, iter_fields, iter_texts, narrow_by_words
+from brokers.messages.scans.values import Fields, SegmentText, decode_column, iter_fields, iter_texts, narrow_by_words
 from brokers.messages.text_search import build_casefolded_variants
 
 _TERM: Final = re.compile(
@@ -44,12 +45,28 @@ def match_text(scan: Scan, index: ScanIndex, text: str, among: Mask) -> Mask:
 
 def match_query(scan: Scan, index: ScanIndex, query: str, among: Mask) -> Mask:
     """Select the messages that match a search."""
-    parts = [part.strip() for part in _LIST_MARKS.split(query.casefold()) if part.strip()] or [query]
+    parts = _split_query(query)
     found = narrow_by_words(scan, index, " ".join(parts).translate(_STRAIGHT_QUOTES), among)
     for (rows, texts), (_, fields) in zip(iter_texts(scan, index, found), iter_fields(scan, index, found), strict=True):
         for part in parts:
             found[rows] &= _Segment(texts, fields).match(part)
     return found
+
+
+def match_entries(entries: Sequence[IndexEntry], query: str) -> Mask:
+    """Select the messages that match a search, for messages that aren't stored."""
+    text = SegmentText()
+    for entry in entries:
+        text.add(entry.search_text, entry.fields)
+    segment = _Segment(text.texts, msgspec.msgpack.decode(msgspec.msgpack.encode(text.columns), type=Fields))
+    found = np.ones(len(entries), np.bool_)
+    for part in _split_query(query):
+        found &= segment.match(part)
+    return found
+
+
+def _split_query(query: str) -> list[str]:
+    return [part.strip() for part in _LIST_MARKS.split(query.casefold()) if part.strip()] or [query]
 
 
 @dataclass(frozen=True, slots=True)

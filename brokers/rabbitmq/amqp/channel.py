@@ -149,20 +149,20 @@ class Channel:
         request = b"\x00\x00" + f.encode_shortstr(queue) + b"\x02" + f.encode_longstr(encode_table(arguments))
         self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
 
-    def bind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
+    def bind_queue(self, queue: bytes, exchange: bytes, key: bytes, arguments: Table = ()) -> None:
         request = (
             b"\x00\x00"
             + f.encode_shortstr(queue)
             + f.encode_shortstr(exchange)
             + f.encode_shortstr(key)
             + b"\x00"
-            + f.encode_longstr(b"")
+            + f.encode_longstr(encode_table(arguments))
         )
         self.call(f.QUEUE_BIND, request, f.QUEUE_BIND_OK)
 
-    def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
+    def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes, arguments: Table = ()) -> None:
         names = b"".join(map(f.encode_shortstr, (queue, exchange, key)))
-        self.call(f.QUEUE_UNBIND, b"\x00\x00" + names + f.encode_longstr(b""), f.QUEUE_UNBIND_OK)
+        self.call(f.QUEUE_UNBIND, b"\x00\x00" + names + f.encode_longstr(encode_table(arguments)), f.QUEUE_UNBIND_OK)
 
     def publish_and_roll_back(self, exchange: bytes, key: bytes) -> None:
         """Raise the error that publishing would cause, without delivering a message."""

@@ -40,13 +40,14 @@ _ABILITIES = (
 )
 
 
-def connect(address: Address, name: str, timeout: float = 10.0) -> Connection:
+def connect(address: Address, name: str, timeout: float = 10.0, *, heartbeat_s: int = _HEARTBEAT_S) -> Connection:
     """Open an AMQP connection and sign in. RabbitMQ lists the connection under `name`.
 
     Raises UnverifiedBrokerError if Warren can't confirm that the AMQP listener and the management API belong to the
     same broker. Raises UnreachableError if the listener or the API is unreachable, and BrokerError for other failures.
     """
     connection = open_unauthenticated_connection(address, timeout)
+    connection.longest_heartbeat_s = heartbeat_s
     try:
         connection.open(name)
     except BaseException:
@@ -65,6 +66,7 @@ class Connection(FrameTransport):
 
     def __init__(self, sock: socket.socket, address: Address, timeout: float) -> None:
         super().__init__(sock, address.host_and_port, timeout)
+        self.longest_heartbeat_s = _HEARTBEAT_S
         self._address = address
         # Set once the connection is open, if its token must be renewed.
         self._tokens: TokenCache | None = None
@@ -150,11 +152,11 @@ class Connection(FrameTransport):
             self._address, self._socket, partial(self._perform_handshake, name), self, self.timeout
         )
 
-    def declare_exclusive_queue(self, name: str) -> None:
+    def declare_exclusive_queue(self, name: str, arguments: Table = ()) -> None:
         """Declare a classic queue that RabbitMQ deletes when the connection ends. Raises BrokerError."""
         channel = self.channel()
-        arguments = encode_table(((b"x-queue-type", Field("S", b"classic")),))
-        request = b"\x00\x00" + f.encode_shortstr(name.encode()) + _EXCLUSIVE + f.encode_longstr(arguments)
+        table = encode_table(((b"x-queue-type", Field("S", b"classic")), *arguments))
+        request = b"\x00\x00" + f.encode_shortstr(name.encode()) + _EXCLUSIVE + f.encode_longstr(table)
         channel.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
         channel.close()
 
@@ -185,7 +187,7 @@ class Connection(FrameTransport):
         channels, frame_max, heartbeat = struct.unpack(">HIH", limits)
         self._channel_max = channels or _CHANNEL_MAX
         self.frame_max = min(frame_max or FRAME_MAX, FRAME_MAX)
-        beats = min(heartbeat, _HEARTBEAT_S) if heartbeat else _HEARTBEAT_S
+        beats = min(heartbeat or self.longest_heartbeat_s, self.longest_heartbeat_s)
         self.write(f.build_method_frame(0, f.CONNECTION_TUNE_OK, struct.pack(">HIH", channels, self.frame_max, beats)))
         self.heartbeat = float(beats)
         self.write(

@@ -1,0 +1,132 @@
+"""The AMQP side of a tap: its queue, bindings and consumer.
+
+Every copy is consumed at once, because RabbitMQ counts a copy that it drops like a lost message.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from brokers import clock
+from brokers.messages.errors import TapError
+from brokers.messages.tap import queue
+from brokers.messages.tap.bindings import BindingCopy
+from brokers.messages.tap.buffer import TapBuffer, TokenBucket
+from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.amqp.fields import Field, Table
+from brokers.rabbitmq.amqp.json_fields import table_from_json
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
+from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
+
+MAX_RATE: Final = 15_000
+MAX_BYTE_RATE: Final = 20 << 20
+_BURST_S: Final = 3
+_PREFETCH: Final = 1000
+_STREAM_PREFETCH: Final = 200
+# A queue's length limit doesn't cover unacked messages.
+_UNACKED_BYTES: Final = 16 << 20
+_BACKLOG_INTERVAL_S: Final = 0.25
+# A message that was routed to a deleted queue is nacked, so those in flight get time to arrive.
+_SETTLE_S: Final = 0.25
+_TAG: Final = TAP_CONSUMER_TAG.encode()
+
+
+class TapConsumer:
+    """Use from one thread. Other threads may read `bound` and `forbidden`. All methods raise BrokerError."""
+
+    def __init__(self, connection: Connection, name: str, buffer: TapBuffer, *, is_stream: bool) -> None:
+        self.bound: frozenset[BindingCopy] = frozenset()
+        self.forbidden: frozenset[BindingCopy] = frozenset()
+        self._connection = connection
+        self._queue = name.encode()
+        self._buffer = buffer
+        self._is_stream = is_stream
+        self._rate = TokenBucket(MAX_RATE, MAX_RATE * _BURST_S)
+        self._byte_rate = TokenBucket(MAX_BYTE_RATE, MAX_BYTE_RATE * _BURST_S)
+        self._prefetch = _STREAM_PREFETCH if is_stream else _PREFETCH
+        self._recent_count = 0
+        self._recent_bytes = 0
+        self._counted_at = clock.monotonic()
+        if not is_stream:
+            connection.declare_exclusive_queue(name, queue.build_queue_arguments(name))
+        self._channel = connection.channel()
+        self._subscribe()
+
+    def receive(self, timeout_s: float = 0) -> None:
+        deliveries = self._channel.deliveries
+        self._connection.process_events(0 if deliveries else timeout_s)
+        if not deliveries:
+            return
+        size = sum(delivery.size for delivery in deliveries)
+        self._recent_count += len(deliveries)
+        self._recent_bytes += size
+        self._rate.spend(len(deliveries))
+        self._byte_rate.spend(size)
+        self._buffer.extend(deliveries)
+        if self._channel.error is None:
+            self._channel.ack(deliveries[-1].tag, multiple=True)
+        deliveries.clear()
+        self._connection.flush()
+
+    def check(self) -> None:
+        """Raise TapError if the consumer has ended, or the traffic is too heavy."""
+        if self._channel.error is not None:
+            raise self._channel.error
+        if self._channel.cancelled:
+            raise TapError("RabbitMQ canceled the tap’s consumer, because its queue was deleted or is unavailable.")
+        if self._rate.spend() < 0 or self._byte_rate.spend() < 0:
+            raise TapError(f"Traffic exceeded a tap’s limit of {MAX_RATE:,} messages or {MAX_BYTE_RATE >> 20} MiB/s.")
+        if self._recent_count and not self._is_stream and clock.monotonic() - self._counted_at > _BACKLOG_INTERVAL_S:
+            self._check_backlog()
+
+    def unbind_all_except(self, wanted: Collection[BindingCopy]) -> None:
+        for copy in self.bound.difference(wanted):
+            self._connection.get_request_channel().unbind_queue(self._queue, *_encode_binding(copy))
+            self.bound -= {copy}
+            self.receive()
+
+    def bind(self, copy: BindingCopy) -> None:
+        try:
+            self._connection.get_request_channel().bind_queue(self._queue, *_encode_binding(copy))
+        except ForbiddenError:
+            self.forbidden |= {copy}
+        except NotFoundError:
+            return  # the exchange was just deleted, and the original binding with it
+        else:
+            self.bound |= {copy}
+
+    def remove_queue(self) -> None:
+        if self._is_stream:
+            return
+        self.unbind_all_except(())
+        settled_at = clock.monotonic() + _SETTLE_S
+        while clock.monotonic() < settled_at:
+            self.receive(0.05)
+        if self._channel.error is None:
+            self._channel.cancel_consumer(_TAG)
+            self.receive()
+        self._buffer.count_unread(self._connection.get_request_channel().delete_queue(self._queue, only_empty=False))
+
+    def _subscribe(self) -> None:
+        offset = ((b"x-stream-offset", Field("S", b"next")),) if self._is_stream else ()
+        self._channel.set_prefetch(self._prefetch)
+        self._channel.consume(self._queue, offset, tag=_TAG)
+
+    def _check_backlog(self) -> None:
+        average_size = max(1, self._recent_bytes // self._recent_count)
+        self._recent_count = 0
+        self._recent_bytes = 0
+        self._counted_at = clock.monotonic()
+        ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._queue)
+        if ready > queue.MAX_LENGTH // 4 or ready * average_size > queue.MAX_BYTES // 2:
+            raise TapError("Messages arrived faster than Warren could read them.")
+        prefetch = max(1, min(_PREFETCH, _UNACKED_BYTES // average_size))
+        if not self._prefetch / 2 < prefetch < self._prefetch * 2:
+            self._prefetch = prefetch
+            self._channel.cancel_consumer(_TAG)
+            self._subscribe()
+
+
+def _encode_binding(copy: BindingCopy) -> tuple[bytes, bytes, Table]:
+    return copy.exchange.encode(), copy.key.encode(), table_from_json(dict(copy.arguments), "arguments")

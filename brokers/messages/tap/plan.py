@@ -1,0 +1,71 @@
+"""Describes what a tap shows, what it can't see, and its remaining risks."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+
+from brokers.messages.tap.bindings import BindingCopy, Skipped, SkipReason
+from brokers.messages.tap.source import TapSource
+from brokers.text.formats import escape_bidi_controls
+from brokers.text.wording import join_names
+
+
+@dataclass(frozen=True, slots=True)
+class TapPlan:
+    can_start: bool
+    summary: str
+    blind_spots: tuple[str, ...] = ()
+    risks: tuple[str, ...] = ()
+
+    @property
+    def refusal(self) -> str:
+        return " Not shown: ".join((self.summary, *self.blind_spots))
+
+
+def build_plan(source: TapSource, forbidden: Collection[BindingCopy] = ()) -> TapPlan:
+    """`forbidden` has the copies that the broker refused."""
+    if source.is_stream:
+        return TapPlan(True, "Warren reads new messages from the stream by offset. Other consumers are not affected.")
+    selection = source.selection
+    copies = [copy for copy in selection.copies if copy not in forbidden]
+    refused = [Skipped(SkipReason.FORBIDDEN, one.exchange, one.key) for one in selection.copies if one in forbidden]
+    blind_spots = tuple(_describe_blind_spots(source, (*selection.skipped, *refused)))
+    if not copies:
+        return TapPlan(False, f"This {source.target.kind} has no binding that a tap can copy.", blind_spots)
+    summary = f"A temporary queue gets a copy of each message routed through {_join_bindings(copies)}."
+    return TapPlan(True, summary, blind_spots, tuple(_describe_risks(source)))
+
+
+def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> Iterator[str]:
+    for reason in SkipReason:
+        if bindings := [one for one in skipped if one.reason is reason]:
+            yield f"Messages through {_join_bindings(bindings)}. {reason}"
+    if source.target.kind == "queue":
+        yield "Messages sent straight to the queue: through the default exchange, by a shovel or by a replay."
+    else:
+        yield "Messages that match no binding. They are still returned, dropped or sent to the alternate exchange."
+    if source.policy_warning:
+        yield source.policy_warning
+
+
+def _describe_risks(source: TapSource) -> Iterator[str]:
+    yield (
+        f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s. Until "
+        "then, unroutable messages reach only the tap, instead of being returned or sent to an alternate exchange."
+    )
+    failure = "Warren is killed or the tap’s node fails" if source.is_cluster else "Warren is killed"
+    yield f"If {failure}, publishers can get nacks for messages that did reach their queues."
+    yield "The copies add load, and the tap’s connection and queue count toward the broker’s limits."
+
+
+def _join_bindings(bindings: Iterable[BindingCopy | Skipped]) -> str:
+    keys: dict[str, dict[str, None]] = {}
+    for binding in bindings:
+        keys.setdefault(binding.exchange, {})[binding.key] = None
+    names = []
+    for exchange, found in keys.items():
+        listed = join_names([key or "empty key" for key in found], 3)
+        names.append(f"{exchange} ({listed})" if any(found) else exchange)
+    return escape_bidi_controls(join_names(names))

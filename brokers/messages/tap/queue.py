@@ -1,0 +1,65 @@
+"""The arguments of a tap's queue, and the policies that it can run under."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from brokers.messages.errors import TapError
+from brokers.rabbitmq.amqp.fields import Field, Table
+from brokers.rabbitmq.own_queues import TAP_QUEUE_PREFIX
+from brokers.rabbitmq.policy import find_matching_policy
+from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.vhost_policies import VhostPolicies
+
+# A tap stops long before these limits. They protect the broker if Warren hangs.
+MAX_LENGTH: Final = 50_000
+MAX_BYTES: Final = 64 << 20
+# A policy with lower values can make RabbitMQ drop copies in a burst.
+_LOWEST_LIMITS: Final = {"max-length": MAX_LENGTH // 4, "max-length-bytes": MAX_BYTES // 4, "message-ttl": 5000}
+# The prefixes of RabbitMQ's own policy keys, from 3.10 to 4.3. Each is overridden by an argument below, or affects no
+# other queue. A plugin's key might: deduplication, for example, nacks publishers.
+_HARMLESS_KEYS: Final = (
+    *("overflow", "dead-letter-", "federation-upstream", "max-", "message-ttl", "expires", "queue-", "ha-"),
+    *("consumer-", "delayed-retry-", "delivery-limit", "stream-", "alternate-exchange", "initial-cluster-size"),
+    *("member-placement-tag", "target-group-size", "shards-per-node", "routing-key"),
+)
+
+
+def build_queue_arguments(name: str) -> Table:
+    """On a classic queue, these arguments win over policies and operator policies, except for lower limits."""
+    return (
+        (b"x-max-length", Field("l", MAX_LENGTH)),
+        (b"x-max-length-bytes", Field("l", MAX_BYTES)),
+        (b"x-overflow", Field("S", b"drop-head")),
+        # No exchange has this name.
+        (b"x-dead-letter-exchange", Field("S", name.encode())),
+        # The federation plugin ignores queues with this argument.
+        (b"x-internal-purpose", Field("S", b"warren-tap")),
+    )
+
+
+def check_policies(policies: VhostPolicies, vhost: str, queue: str) -> str:
+    """Return a warning if a policy can drop the tap's copies. Raises TapError if one could affect applications."""
+    warning = ""
+    for candidates in (policies.policies, policies.operator_policies):
+        for policy in _list_effective_policies(candidates, vhost, queue, policies.version):
+            for key, value in policy.keys.items():
+                if not key.startswith(_HARMLESS_KEYS):
+                    raise TapError(
+                        f"The policy {policy.name} sets {key} on the tap’s queue, which could affect publishers. "
+                        f"Exclude {TAP_QUEUE_PREFIX}* from the policy."
+                    )
+                if key in _LOWEST_LIMITS and isinstance(value, int) and value < _LOWEST_LIMITS[key]:
+                    warning = (
+                        f"Parts of a burst. The policy {policy.name} sets {key} to {value:,} on the tap’s queue, and "
+                        "Warren can’t count the copies that RabbitMQ drops."
+                    )
+    return warning
+
+
+def _list_effective_policies(policies: Iterable[Policy], vhost: str, queue: str, version: str) -> list[Policy]:
+    """RabbitMQ may pick any of the matching policies with the highest priority."""
+    matching = [one for one in policies if find_matching_policy([one], vhost, queue, "classic", version=version)]
+    highest = max((one.priority for one in matching), default=0)
+    return [one for one in matching if one.priority == highest]

@@ -1,0 +1,127 @@
+"""Runs a tap. One thread consumes, and another follows the bindings. Neither waits for the database or the viewer."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextlib import closing
+from typing import Final
+
+from brokers import clock
+from brokers.messages.errors import TapError
+from brokers.messages.tap.bindings import BindingCopy
+from brokers.messages.tap.buffer import TapBuffer
+from brokers.messages.tap.consumer import TapConsumer
+from brokers.messages.tap.plan import build_plan
+from brokers.messages.tap.source import TapSource
+from brokers.rabbitmq.amqp.address import Address
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME
+
+# If Warren hangs or its machine fails, RabbitMQ deletes the tap's queue within three heartbeat intervals.
+_HEARTBEAT_S: Final = 5
+# How late a check of the bindings may be.
+_OVERDUE_S: Final = 4.0
+_FULL_CHECK_INTERVAL_S: Final = 5.0
+# Reading in batches saves CPU time on both sides.
+_BATCH_S: Final = 0.01
+
+
+class Tap:
+    """A context manager. The tap runs until `stopping` is set, and sets it if it fails.
+
+    Leaving the block removes the tap from the broker, and raises the first error of either thread.
+    """
+
+    def __init__(self, source: TapSource, address: Address, buffer: TapBuffer, stopping: threading.Event) -> None:
+        self.plan = build_plan(source)
+        self.is_bound = False
+        self.source = source
+        self._address = address
+        self._buffer = buffer
+        self._stopping = stopping
+        self._errors: list[Exception] = []
+        # Replaced after each check. None until the first.
+        self._wanted: list[BindingCopy] | None = None
+        self._checked_at = 0.0
+
+    def __enter__(self) -> Tap:
+        self._consuming = self._start_thread(self._consume)
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._stopping.set()
+        self._consuming.join()
+        if self._errors and kind is None:
+            raise self._errors[0]
+
+    def _start_thread(self, work: Callable[[], None]) -> threading.Thread:
+        thread = threading.Thread(target=self._run_and_stop, args=[work], name="tap", daemon=True)
+        thread.start()
+        return thread
+
+    def _run_and_stop(self, work: Callable[[], None]) -> None:
+        try:
+            work()
+        except Exception as error:  # noqa: BLE001 - raised again by __exit__
+            self._errors.append(error)
+        self._stopping.set()
+
+    def _consume(self) -> None:
+        source = self.source
+        name = source.target.name if source.is_stream else source.tap_queue
+        with closing(connect(self._address, TAP_CONNECTION_NAME, heartbeat_s=_HEARTBEAT_S)) as connection:
+            consumer = TapConsumer(connection, name, self._buffer, is_stream=source.is_stream)
+            if source.is_stream:
+                self.is_bound = True
+            else:
+                self._start_thread(lambda: self._follow_bindings(consumer))
+            self._run_and_stop(lambda: self._receive(consumer))
+            consumer.remove_queue()
+
+    def _receive(self, consumer: TapConsumer) -> None:
+        applied = None
+        while not self._stopping.wait(_BATCH_S):
+            consumer.receive(0.05)
+            consumer.check()
+            wanted = self._wanted
+            if wanted is None:
+                continue
+            if clock.monotonic() - self._checked_at > self.source.check_interval_s + _OVERDUE_S:
+                raise TapError("Warren couldn’t check the bindings in time. The broker or Warren may be overloaded.")
+            if wanted is not applied:
+                applied = wanted
+                self._apply_bindings(consumer, wanted)
+
+    def _apply_bindings(self, consumer: TapConsumer, wanted: list[BindingCopy]) -> None:
+        consumer.unbind_all_except(wanted)
+        for copy in set(wanted) - consumer.bound - consumer.forbidden:
+            if wanted is not self._wanted or self._stopping.is_set():
+                return
+            consumer.bind(copy)
+            consumer.receive()
+        self.plan = build_plan(self.source, consumer.forbidden)
+        if not self.is_bound and not self.plan.can_start:
+            raise TapError(self.plan.refusal)
+        self.is_bound = True
+
+    def _follow_bindings(self, consumer: TapConsumer) -> None:
+        source = self.source
+        full_check_at = clock.monotonic()
+        while not self._stopping.is_set():
+            bound = consumer.bound
+            vanished: set[BindingCopy] = set()
+            if clock.monotonic() >= full_check_at:
+                full_check_at = clock.monotonic() + _FULL_CHECK_INTERVAL_S
+                source.fetch_target()
+                source.check_policies()
+                # An exchange can be deleted and declared again between two checks.
+                existing = source.list_tap_bindings()
+                vanished = {copy for copy in bound if (copy.exchange, copy.key) not in existing}
+            source.refresh_selection()
+            if set(source.selection.copies) - bound - consumer.forbidden:
+                # Never bind on the strength of a cached exchange type.
+                source.refresh_selection(reload_exchanges=True)
+            self._checked_at = clock.monotonic()
+            self._wanted = [copy for copy in source.selection.copies if copy not in vanished]
+            self._stopping.wait(source.check_interval_s)
