@@ -21,6 +21,7 @@ from dashboard.messages.views import (
     scans,
     selection_actions,
     storage,
+    tap,
     undo,
 )
 
@@ -46,4 +47,5 @@ urlpatterns = [
     *storage.urlpatterns,
     *content_settings.urlpatterns,
     *reveal.urlpatterns,
+    *tap.urlpatterns,
 ]

@@ -143,7 +143,11 @@ SECTIONS = (
         manual="queues.html",
     ),
     Section(
-        "Exchanges", "exchange", "e", (_build_list_page("Exchanges", "exchanges", "exchange"),), manual="changes.html"
+        "Exchanges",
+        "exchange",
+        "e",
+        (_build_list_page("Exchanges", "exchanges", "exchange", "exchange_tap"),),
+        manual="changes.html",
     ),
     Section(
         "Connections",

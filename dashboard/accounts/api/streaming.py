@@ -18,8 +18,8 @@ from django.http import HttpRequest, StreamingHttpResponse
 
 from brokers import clock
 from dashboard.accounts.api.auth import Person
-from dashboard.accounts.models import User
-from dashboard.accounts.rights import Rights, get_rights_epoch, load_rights
+from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
+from dashboard.accounts.sessions import get_session_user
 from dashboard.core.api.errors import ProblemError
 
 # Concurrent streams per web process. Each one uses a thread and much of a CPU core.
@@ -37,18 +37,22 @@ def build_download_response(
     """Return a response that streams a file. Raises ProblemError (429) if too many streams are open."""
     release = _register_active_download(rights.user_id or 0)
     try:
-        content = iterate_in_thread(pieces) if isinstance(request, ASGIRequest) else pieces
-        answer = StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8")
+        answer = build_streaming_response(request, pieces, content_type)
     except BaseException:
         release()
         raise
     answer.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
-    # Tell nginx not to buffer the response.
-    answer.headers["X-Accel-Buffering"] = "no"
     # Release the slot whether the response is sent, interrupted or never started.
     weakref.finalize(answer, release)
     answer._resource_closers.append(release)  # type: ignore[attr-defined] # noqa: SLF001 - Django's own way
     return answer
+
+
+def build_streaming_response(request: HttpRequest, pieces: Iterator[bytes], content_type: str) -> StreamingHttpResponse:
+    content = _iterate_in_thread(pieces) if isinstance(request, ASGIRequest) else pieces
+    # Tell nginx not to buffer the response.
+    headers = {"X-Accel-Buffering": "no"}
+    return StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8", headers=headers)
 
 
 def build_abort_checker(
@@ -69,24 +73,21 @@ def build_abort_checker(
         now = get_rights_epoch()
         if now != epoch:
             epoch = now
-            if not _has_unchanged_permissions(request, rights):
+            if reload_rights(request) != rights:
                 return "Your permissions changed during the request. Try again."
         return ""
 
     return get_abort_reason
 
 
-def _has_unchanged_permissions(request: HttpRequest, rights: Rights) -> bool:
-    """Return whether the request's credentials are still valid and grant the same permissions."""
+def reload_rights(request: HttpRequest) -> Rights:
+    """Return the permissions that the request's token or session grants now."""
     try:
-        user = Person()(request)
+        has_token = "Authorization" in request.headers
+        user = Person()(request) if has_token else get_session_user(request.session.session_key)
     except ProblemError:
-        return False
-    fresh = User.objects.filter(pk=user.pk).first() if user is not None else None
-    if user is None or fresh is None:
-        return False
-    fresh.token = user.token
-    return load_rights(fresh) == rights
+        return NOBODY
+    return NOBODY if user is None else load_rights(user)
 
 
 def _register_active_download(user_id: int) -> Callable[[], None]:
@@ -109,7 +110,7 @@ def _register_active_download(user_id: int) -> Callable[[], None]:
     return unregister_download
 
 
-async def iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
+async def _iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
     """Iterate over `pieces` in the request's worker thread, so that the event loop isn't blocked."""
     step = sync_to_async(lambda: next(pieces, None))
     try:

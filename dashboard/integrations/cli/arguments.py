@@ -106,6 +106,9 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
             help="move the messages from the queue to Warren's archive, which needs little broker memory",
         )
         reading.add_argument("--offset", default="", help="stream offset to start at: first, last, a number or a time")
+    tail = verbs.add_parser("tail", help="print copies of messages as they are published")
+    _add_tail_arguments(tail)
+    for reading in (peek, export, tail):
         reading.add_argument(
             "--reveal",
             default="",
@@ -123,6 +126,26 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
     publish = verbs.add_parser("publish", help="publish messages from stdin: an export, or a dump from another tool")
     _add_object_name_arguments(publish, "exchange")
     publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")
+
+
+def _add_tail_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("vhost", help="the vhost's name, such as /")
+    parser.add_argument("name", help="the name of the queue, stream or exchange")
+    parser.add_argument(
+        "--exchange", dest="kind", action="store_const", const="exchange", default="queue", help="watch an exchange"
+    )
+    parser.add_argument("--search", default="", metavar="QUERY", help="only messages that match: text or field:value")
+    parser.add_argument("--count", type=build_int_type(positive=True), metavar="N", help="stop after N messages")
+    parser.add_argument(
+        "--duration",
+        type=build_int_type("s", positive=True),
+        default="15m",
+        metavar="TIME",
+        help="stop after this time, at most 1h (default: 15m)",
+    )
+    parser.add_argument("--dry-run", action="store_true", help="only show what the tap would see, and its risks")
+    parser.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
 
 
 def _add_replay_arguments(parser: ArgumentParser) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Generator, Iterator, Mapping
 from functools import cached_property
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -72,6 +73,16 @@ class Client:
         """Post a JSON object, or the raw bytes of a file."""
         return self._decode_json_response(self._send_request("POST", path, query, body))
 
+    def stream_json_lines(self, path: str, body: Json) -> Generator[Json, None, None]:
+        """Post a JSON object, and yield each line of the response as it arrives."""
+        with self._send_request("POST", path, {}, body, stream=True) as response:
+            try:
+                yield from map(json.loads, filter(None, response.iter_lines(1 << 20)))
+            except requests.RequestException as error:
+                raise ApiError(f"The connection to {self.url} was interrupted.") from error
+            except ValueError as error:
+                raise self._build_unexpected_response_error(response) from error
+
     def get_all_pages(self, path: str, **query: object) -> list[Json]:
         """Fetch every page of a paginated list, and return all of the items."""
         return [item for page in self.iter_pages(path, **query) for item in page["items"]]
@@ -133,7 +144,13 @@ class Client:
             print_to_stderr(f"Warning: {escape_for_terminal(warning)}")
 
     def _send_request(
-        self, method: str, path: str, query: Mapping[str, object], body: Json | bytes | None = None
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, object],
+        body: Json | bytes | None = None,
+        *,
+        stream: bool = False,
     ) -> requests.Response:
         params = {
             name: "true" if value is True else str(value) for name, value in query.items() if _is_parameter_set(value)
@@ -152,6 +169,7 @@ class Client:
                 verify=self._ca_file or True,
                 timeout=_TIMEOUT,
                 allow_redirects=False,
+                stream=stream,
             )
         except requests.RequestException as error:
             raise ApiError(self._describe_request_failure(error, method)) from error

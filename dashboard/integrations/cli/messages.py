@@ -11,6 +11,7 @@ from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import ApiError, Client, quote_path_segment
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
+from dashboard.integrations.cli.tail import run_remote_tail
 
 _MAX_COUNT: Final = 1000
 _DETAILS: Final = ("position", "offset", "redelivered", "delivery_count", "inbox_id", "decoded")
@@ -39,6 +40,8 @@ class MessagesTransport(Protocol):
 
 
 def run(client: Client, options: Namespace) -> int:
+    if options.verb == "tail":
+        return run_remote_tail(client, options)
     return print_messages(_RemoteTransport(client), options)
 
 

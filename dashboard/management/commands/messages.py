@@ -1,11 +1,14 @@
-"""`warren messages`: peeks at, exports and publishes messages through stdin and stdout."""
+"""`warren messages`: peeks at, tails, exports and publishes messages through stdin and stdout."""
 
 from __future__ import annotations
 
 import json
 import sys
 from argparse import Namespace
-from dataclasses import dataclass
+from collections.abc import Generator
+from contextlib import closing
+from dataclasses import asdict, dataclass
+from itertools import chain
 
 from django.core.management.base import CommandError
 
@@ -20,6 +23,7 @@ from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.safety_copies import describe_new_copies, get_queue_copies
 from brokers.messages.spool import Spool
 from brokers.messages.streams import InvalidOffsetError, parse_stream_offset
+from brokers.messages.tap.source import TapTarget
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
@@ -28,12 +32,15 @@ from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.common.confirmations.contract import Consent
 from dashboard.integrations.cli.arguments import ALL_MESSAGES, ALLOW_POLICY_HINT
 from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
-from dashboard.integrations.cli.output import print_json, print_to_stderr
+from dashboard.integrations.cli.output import Json, print_json, print_to_stderr
+from dashboard.integrations.cli.tail import print_tail
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.actions.tap import MAX_DURATION_S, TapRequest, TapSession, preview_tap
+from dashboard.messages.actions.tap_feed import iter_event_batches
 from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 
 _FATES = {
@@ -45,14 +52,16 @@ _FATES = {
 
 class Command(LocalFlowCommand):
     help = (
-        "Peek at, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if there "
-        "were no errors."
+        "Peek at, tail, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if "
+        "there were no errors."
     )
 
     def run_flow(self, options: Namespace) -> int:
         broker = get_broker_by_name(options.broker)
         if options.verb == "publish":
             return _publish_messages_from_stdin(PublishTarget(broker, options.vhost, options.exchange, options.key))
+        if options.verb == "tail":
+            return _tail_messages(broker, options)
         if options.verb == "copies":
             _run_copies_verb(broker, options)
             return 0
@@ -119,6 +128,20 @@ def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool)
         "decoded": json.loads(content.json) if is_peek and content.body.form is BodyForm.DECODED else None,
     }
     return ReadMessage(exported, details, bool(content.masked_value_count))
+
+
+def _tail_messages(broker: Broker, options: Namespace) -> int:
+    if options.duration > MAX_DURATION_S:
+        raise CommandError("--duration can be at most 1h.")
+    actor = get_command_line_actor()
+    target = TapTarget(options.vhost, options.kind, options.name)
+    session = TapSession(actor, TapRequest(broker, target, options.duration, options.reveal), lambda: actor.rights)
+
+    def iter_events() -> Generator[Json, None, None]:
+        with closing(iter_event_batches(session, options.search, options.count)) as batches:
+            yield from chain.from_iterable(batches)
+
+    return print_tail(asdict(preview_tap(actor.rights, broker, target)), iter_events(), options)
 
 
 def _run_copies_verb(broker: Broker, options: Namespace) -> None:

@@ -26,7 +26,7 @@ def get_masked_or_unmasked_content_reader(
     reader = load_content_reader(queue)
     if not reason.strip() or not reader.has_masking_rules:
         return reader
-    _authorize_reveal(actor, broker, vhost, queue, reason, **messages)
+    authorize_reveal(actor, broker, vhost, queue, reason, **messages)
     return reader.without_masking()
 
 
@@ -39,13 +39,13 @@ def reveal_ledger(actor: Actor, replay: Replay, reason: str, scope: str) -> Repl
     """
     if not reason.strip():
         return replay
-    _authorize_reveal(
+    authorize_reveal(
         actor, replay.job.broker, replay.spec.vhost, replay.spec.queue, reason, ledger=replay.job.pk, scope=scope
     )
     return replace(replay, is_ledger_revealed=True)
 
 
-def _authorize_reveal(
+def authorize_reveal(
     actor: Actor, broker: Broker | None, vhost: str, queue: str, reason: str, **messages: object
 ) -> None:
     require_permission(actor.rights, Permission.PEEK, broker, vhost)

@@ -48,8 +48,8 @@ _ARCHIVE = "/brokers/{id:broker_id}/inbox"
 # RabbitMQ's own API also uses this name for the default exchange.
 _DEFAULT_EXCHANGE = "amq.default"
 _ARCHIVE_WITHIN_S = 50.0
-# Extra fields in peek output, which are ignored when a message is published.
-_BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.model_fields)
+# Extra fields in the output of a peek or tap, which are ignored when a message is published.
+_BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.model_fields) | {"received_at"}
 
 
 @router.get(

@@ -14,6 +14,9 @@ register = template.Library()
 @register.simple_tag(takes_context=True)
 def reveal_url(context: template.RequestContext, message: MessageView) -> str:
     """Return the URL of the dialog that reveals a message's masked content, or "" if the user may not reveal it."""
+    if context.get("is_live"):
+        # The message is not stored, so values can be revealed only when a tap starts.
+        return ""
     broker_id = context["broker"].pk
     vhost, name = (str(template.Variable(f"queue.{part}").resolve(context)) for part in ("vhost", "name"))
     if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost):

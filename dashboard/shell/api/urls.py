@@ -38,6 +38,7 @@ from dashboard.messages.api import (
     queue_reads,
     replays,
     storage,
+    tap,
     undo,
 )
 from dashboard.operations.api import operations, policies
@@ -96,6 +97,7 @@ def build_api() -> NinjaAPI:
         replays.router,
         undo.router,
         messages.router,
+        tap.router,
         failure_groups.router,
         queue_reads.router,
         expectations.router,

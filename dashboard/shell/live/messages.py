@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta
 
 from brokers.text.field_errors import describe_msgspec_error
+from dashboard.core.ids import LARGEST_ID
 
 # A subscription with a long regular expression and a column list is about 2 kB.
 LONGEST_MESSAGE = 16_384
@@ -51,7 +52,29 @@ class Show(msgspec.Struct, frozen=True, tag_field="op", tag="show"):
     """Resume updates because the tab is visible again. Each subscription's data is resent in full."""
 
 
-Message = Subscribe | Unsubscribe | Ack | Hide | Show
+class TapStart(msgspec.Struct, frozen=True, tag_field="op", tag="tap_start"):
+    """Start a live tap, replacing the socket's previous one. Its frames repeat `id`."""
+
+    id: Annotated[int, Meta(ge=0, le=LARGEST_ID)]
+    broker: Annotated[int, Meta(ge=1, le=LARGEST_ID)]
+    vhost: Annotated[str, Meta(min_length=1, max_length=255)]
+    kind: Literal["queue", "exchange"]
+    name: Annotated[str, Meta(max_length=255)]
+    reveal: str = ""
+
+
+class TapRead(msgspec.Struct, frozen=True, tag_field="op", tag="tap_read"):
+    """Request the tap's next frame."""
+
+    search: Annotated[str, Meta(max_length=1000)] = ""
+    paused: bool = False
+
+
+class TapStop(msgspec.Struct, frozen=True, tag_field="op", tag="tap_stop"):
+    """Remove the tap from the broker. Its messages can still be read and searched."""
+
+
+Message = Subscribe | Unsubscribe | Ack | Hide | Show | TapStart | TapRead | TapStop
 
 
 class InvalidMessage(Exception):  # noqa: N818 # it is an answer, not a failure

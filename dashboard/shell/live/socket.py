@@ -11,13 +11,16 @@ import logging
 from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import suppress
 from functools import partial
+from io import BytesIO
 from typing import Any
 
 import msgspec
 from django.conf import settings
+from django.core.handlers.asgi import ASGIRequest
 from django.db import Error as DatabaseError
 
 from brokers import clock
+from dashboard.accounts.audit import Actor, get_request_actor
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
 from dashboard.core.time_zone import parse_time_zone
@@ -37,6 +40,7 @@ from dashboard.shell.live.messages import (
 from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.snapshot_watcher import get_snapshot_watcher
 from dashboard.shell.live.subscriptions import Subscription, Subscriptions
+from dashboard.shell.live.tap import SocketTap
 from dashboard.shell.live.threads import run_in_thread
 from dashboard.shell.live.topics import TOPICS
 from dashboard.shell.live.views import get_view_cache
@@ -87,6 +91,8 @@ class LiveSocket:
         self._error_frames: list[frames.Frame] = []
         self._news = asyncio.Event()
         self._lost = False
+        self._scope = scope
+        self._tap = SocketTap(self._load_actor, self._send_tap_frame, self._zone)
 
     async def run(self) -> None:
         """Serve until either side closes."""
@@ -118,6 +124,7 @@ class LiveSocket:
                     logger.error("A live connection failed.", exc_info=ended)
                 elif isinstance(ended, int):
                     codes.append(ended)
+            await self._tap.close()
         # Close only after sending has stopped, and not if the browser has already disconnected.
         if codes and GONE not in codes:
             await self._close(codes[0])
@@ -165,6 +172,8 @@ class LiveSocket:
                 self._subscriptions.pause_updates()
             case Show():
                 self._subscriptions.resume_updates()
+            case _:
+                self._tap.handle(message)
 
     def _subscribe(self, message: Subscribe) -> None:
         topic = TOPICS.get(message.topic)
@@ -275,6 +284,11 @@ class LiveSocket:
             # ASGI servers raise OSError if the page was closed while a frame was being sent.
             raise _ClientDisconnectedError from error
 
+    async def _send_tap_frame(self, frame: frames.Frame) -> None:
+        # The receiving task notices the disconnect, and ends the tap.
+        with suppress(_ClientDisconnectedError):
+            await self._send_frame(frame)
+
     async def _close(self, code: int) -> None:
         with suppress(OSError):
             await self._send({"type": "websocket.close", "code": code})
@@ -293,6 +307,10 @@ class LiveSocket:
             self._rights = rights
             self._subscriptions.schedule_updates(None)
         return True
+
+    def _load_actor(self) -> Actor:
+        request = ASGIRequest({**self._scope, "method": "GET"}, BytesIO())
+        return get_request_actor(request, rights=self._load_permissions()[1] or NOBODY)
 
     def _load_permissions(self) -> tuple[int, Rights | None]:
         # Read the epoch first, so that a concurrent change triggers another reload.

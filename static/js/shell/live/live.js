@@ -46,6 +46,8 @@ let timer = 0;
 let pendingFrames = new Map();
 let pendingAcks = [];
 let scheduled = false;
+// The handlers of the page's live tap, and its messages that wait for the socket to open.
+let tap = null;
 
 const refresher = createPageRefresher({ after: handlePageRefresh, signedOut: stopSignedOut });
 
@@ -73,11 +75,26 @@ export function resubscribe(name, params) {
   requestState(subscription);
 }
 
+/** Use the socket for a live tap, and return a function that sends. `lost` is called if the connection ends. */
+export function attachTap({ frame, lost }) {
+  tap = { frame, lost, unsent: [] };
+  // A subscription opens the socket, and notices if it stops responding.
+  syncSubscriptions();
+  connect();
+  if (stopped) queueMicrotask(() => loseTap("Not connected. Reload the page."));
+  return (message) => (socket?.readyState === WebSocket.OPEN ? send(message) : tap?.unsent.push(message));
+}
+
+function loseTap(reason) {
+  tap?.lost(reason);
+  tap = null;
+}
+
 /** Match the subscriptions to the page's `data-topic` elements. Runs on load and after every htmx swap. */
 function syncSubscriptions() {
   const found = new Map();
   // If nothing else on the page is live, the stale data banner (#late) needs a connection only once it is shown.
-  const isLive = document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
+  const isLive = tap || document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
   for (const element of isLive ? document.querySelectorAll("[data-topic]") : []) {
     found.set(element.id === "main" || !element.id ? "page" : element.id, element);
   }
@@ -116,6 +133,7 @@ function connect() {
     lastSeq = 0;
     if (document.hidden) send({ op: "hide" });
     for (const subscription of subscriptions.values()) requestState(subscription);
+    tap?.unsent.splice(0).forEach(send);
   });
   newSocket.addEventListener("message", (event) => {
     if (socket === newSocket) handleFrame(JSON.parse(event.data));
@@ -156,6 +174,7 @@ function disconnect() {
   const dropped = socket;
   socket = null;
   dropped?.close();
+  loseTap("The tap stopped, because the page lost its WebSocket connection to Warren.");
   for (const { health } of subscriptions.values()) health.expectResponse();
 }
 
@@ -241,6 +260,10 @@ function handleResponse() {
 // Frames
 
 function handleFrame(frame) {
+  if (frame.op === "tap") {
+    tap?.frame(frame);
+    return;
+  }
   if (frame.op === "refused") {
     handleRejection(frame);
     return;
@@ -274,6 +297,9 @@ function handleFrame(frame) {
 function handleRejection({ sub, sentence: detail }) {
   if (!sub) {
     console.warn(`Live updates: ${detail}`);
+    // During an upgrade, the server may not know taps yet.
+    if (tap) send({ op: "tap_stop" });
+    loseTap(`Warren refused the tap. ${detail}`);
     return;
   }
   subscriptions.get(sub)?.health.recordRefusal(detail);

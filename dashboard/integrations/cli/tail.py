@@ -1,0 +1,86 @@
+"""The flow of `warren messages tail`, and its remote transport."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+from argparse import Namespace
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
+
+from brokers.units.plurals import format_message_count
+from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
+
+
+def run_remote_tail(client: Client, options: Namespace) -> int:
+    path = f"/brokers/{client.find_broker_id(options.broker)}/tap"
+    target = {"vhost": options.vhost, "kind": options.kind, "name": options.name or "amq.default"}
+    body = {"search": options.search, "count": options.count, "duration_s": options.duration, "reveal": options.reveal}
+    return print_tail(client.get(f"{path}/plan", **target), client.stream_json_lines(path, target | body), options)
+
+
+def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespace) -> int:
+    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
+    _print_coverage(plan)
+    for risk in plan["risks"]:
+        print_to_stderr(f"Risk: {risk}")
+    if options.dry_run or not plan["can_start"]:
+        return int(not plan["can_start"])
+    status = plan | {"state": "starting", "missed": 0}
+    printed = 0
+    try:
+        with _interrupt_on_termination(), closing(events):
+            for event in events:
+                if "message" in event:
+                    print_json(event["message"], indent=None)
+                    sys.stdout.flush()
+                    printed += 1
+                elif "status" in event:
+                    _print_changes(status, event["status"])
+                    status = event["status"]
+    except KeyboardInterrupt:
+        missed = f", and missed at least {status['missed']:,}" if status["missed"] else ""
+        print_to_stderr(f"Stopped. Printed {format_message_count(printed)}{missed}.")
+        raise
+    if status["state"] != "ended":
+        raise CliError("The connection to Warren ended, which stopped the tap.")
+    return int(status["failed"] or bool(status["missed"]))
+
+
+def _print_coverage(plan: Json) -> None:
+    print_to_stderr(escape_for_terminal(plan["summary"]))
+    for blind_spot in plan["blind_spots"]:
+        print_to_stderr(f"Not shown: {escape_for_terminal(blind_spot)}")
+
+
+def _print_changes(before: Json, status: Json) -> None:
+    if status["state"] == "ended":
+        print_to_stderr(escape_for_terminal(status["end_reason"]))
+        if before["state"] == "running" or status["received"]:
+            at_least = "at least " if status["failed"] and status["missed"] else ""
+            print_to_stderr(
+                f"Received {format_message_count(status['received'])}: {status['shown']:,} printed, "
+                f"{status['not_matching']:,} not matching, {at_least}{status['missed']:,} missed."
+            )
+        return
+    if any(before[name] != status[name] for name in ("summary", "blind_spots")):
+        _print_coverage(status)
+    if before["state"] != status["state"]:
+        print_to_stderr("Watching. Press Ctrl-C to stop.")
+    if status["missed"] > before["missed"]:
+        print_to_stderr(f"Can’t keep up: missed {status['missed']:,} of {format_message_count(status['received'])}.")
+
+
+@contextmanager
+def _interrupt_on_termination() -> Iterator[None]:
+    """Treat SIGTERM like Ctrl-C, so that `timeout` and `docker stop` let the tap unbind first."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)

@@ -1,0 +1,151 @@
+"""Reads a running tap's messages: decoded, masked and searched."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass, replace
+from typing import Any, Final, Literal
+
+import msgspec
+
+from brokers import clock
+from brokers.content.decoding.body import BodyForm
+from brokers.content.decoding.selection import BodyHints
+from brokers.messages.content import Content, ContentReader
+from brokers.messages.scans.extract import extract_index_entry
+from brokers.messages.scans.query import match_entries
+from brokers.messages.tap.buffer import TappedMessage
+from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.properties import NONE, decode_headers
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
+from dashboard.core.api.schemas import format_timestamp
+from dashboard.messages.actions.tap import TapSession
+
+# One read works for this long, so that heavy traffic can't occupy a web process.
+_READ_S: Final = 0.04
+_IDLE_S: Final = 0.05
+_STATUS_INTERVAL_S: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class TapStatus:
+    """Each received message is shown, not matching, missed or still waiting."""
+
+    state: Literal["starting", "running", "ended"]
+    received: int
+    shown: int
+    not_matching: int
+    missed: int
+    waiting: int
+    summary: str
+    blind_spots: tuple[str, ...]
+    end_reason: str
+    failed: bool
+
+
+class TapFeed:
+    def __init__(self, session: TapSession) -> None:
+        self.session = session
+        self._shown = 0
+        self._not_matching = 0
+
+    def read(self, query: str, limit: int | None = None) -> Iterator[tuple[TappedMessage, Content]]:
+        """Yield waiting messages that match a search, for a short time that includes the caller's own work."""
+        buffer = self.session.buffer
+        if not len(buffer):
+            return
+        if not self.session.has_access():
+            buffer.keep_newest(0)
+            return
+        reader = self.session.load_reader()
+        deadline = clock.monotonic() + _READ_S
+        last = None if limit is None else self._shown + limit
+        while self._shown != last and clock.monotonic() < deadline and (message := buffer.pop()):
+            if self.matches(reader, message, query):
+                self._shown += 1
+                yield message, self._choose_reader(reader, message).read(message.delivery)
+            else:
+                self._not_matching += 1
+
+    def matches(self, reader: ContentReader, message: TappedMessage, query: str) -> bool:
+        if not query.strip():
+            return True
+        delivery = message.delivery
+        raw = RawMessage(delivery.exchange, delivery.routing_key, delivery.properties, delivery.body)
+        return bool(match_entries([extract_index_entry(self._choose_reader(reader, message), raw)], query)[0])
+
+    def get_status(self) -> TapStatus:
+        session = self.session
+        # Read this first, so that the counts of an ended tap are final.
+        has_ended = session.ended.is_set()
+        running: Literal["starting", "running"] = "running" if session.has_started else "starting"
+        return TapStatus(
+            state="ended" if has_ended else running,
+            received=session.buffer.received,
+            shown=self._shown,
+            not_matching=self._not_matching,
+            missed=session.buffer.missed,
+            waiting=len(session.buffer),
+            summary=session.tap.plan.summary if session.tap else "",
+            blind_spots=session.tap.plan.blind_spots if session.tap else (),
+            end_reason=session.end_reason if has_ended else "",
+            failed=session.error is not None,
+        )
+
+    def _choose_reader(self, reader: ContentReader, message: TappedMessage) -> ContentReader:
+        """Decoding rules can name a queue, so an exchange's message is read as it would be in its queue."""
+        target = self.session.request.target
+        if target.kind == "queue" or self.session.tap is None or not reader.settings.decoders.rules:
+            return reader
+        key = message.delivery.routing_key.decode(errors="replace")
+        try:
+            headers = decode_headers(message.delivery.properties) or ()
+        except CodecError:
+            headers = ()
+        queues = self.session.tap.source.router.find_destination_queues(target.name, key, headers)
+        decoders = reader.settings.decoders
+        with_rule = (name for name in sorted(queues) if decoders.select_decoder(BodyHints(queues=(name,))))
+        return replace(reader, queue=next(with_rule, ""))
+
+
+def serialize_message(message: TappedMessage, content: Content) -> dict[str, Any]:
+    """Return the masked message in the format that `messages publish` reads."""
+    details: dict[str, Any] = {"position": message.number, "received_at": format_timestamp(message.received_ms)}
+    if content.body.form is BodyForm.DECODED:
+        details["decoded"] = json.loads(content.json)
+    try:
+        return details | message_to_json(content.export())
+    except CodecError as error:
+        without_properties = replace(content.masked_message, properties=NONE)
+        return details | message_to_json(without_properties) | {"error": f"Unreadable properties: {error}"}
+
+
+def iter_event_batches(
+    session: TapSession, query: str, count: int | None, *, pause_s: float = 0
+) -> Generator[list[dict[str, Any]], None, None]:
+    """Run a tap, and yield lists of `{"message": …}` and `{"status": …}`. The last event is the final status.
+
+    The tap ends after `count` matching messages, or when the generator is closed. `pause_s` is the time between reads.
+    """
+    feed = TapFeed(session)
+    status_at = 0.0
+    session.start()
+    try:
+        while True:
+            status = feed.get_status()
+            remaining = None if count is None else count - status.shown
+            if status.state == "ended" and (remaining == 0 or not status.waiting):
+                yield [{"status": msgspec.to_builtins(status)}]
+                return
+            if remaining == 0:
+                session.stop("Reached the message count.")
+            events = []
+            if status.state == "running" and clock.monotonic() >= status_at:
+                status_at = clock.monotonic() + _STATUS_INTERVAL_S
+                events.append({"status": msgspec.to_builtins(status)})
+            yield events + [{"message": serialize_message(*found)} for found in feed.read(query, remaining)]
+            clock.sleep(pause_s if len(session.buffer) and remaining != 0 else _IDLE_S)
+    finally:
+        session.stop()
+        session.ended.wait()

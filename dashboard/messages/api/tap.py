@@ -1,0 +1,99 @@
+"""API endpoints that preview and run a live tap."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from functools import partial
+from typing import Annotated, Final, Literal
+
+import msgspec
+from django.http import HttpRequest, StreamingHttpResponse
+from ninja import Field, Query, Router, Schema
+from pydantic import AfterValidator
+
+from brokers.messages.tap.plan import TapPlan
+from brokers.messages.tap.source import TapTarget
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.streaming import build_streaming_response, reload_rights
+from dashboard.accounts.guards import get_broker_or_404
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.quantities import accept_text
+from dashboard.core.api.schemas import StrictSchema, validate_storable_text
+from dashboard.messages.actions.reveal import MAX_REASON
+from dashboard.messages.actions.tap import DEFAULT_DURATION_S, MAX_DURATION_S, TapRequest, TapSession, preview_tap
+from dashboard.messages.actions.tap_feed import iter_event_batches
+from dashboard.messages.api.message_export import MEDIA_TYPES
+from dashboard.messages.api.messages import convert_peek_errors_to_http
+
+router = Router(tags=["messages"])
+_PATH: Final = "/brokers/{id:broker_id}/tap"
+# The time between two reads, which leaves most of the web process to other users.
+_PAUSE_S: Final = 0.06
+_Text = Annotated[str, AfterValidator(validate_storable_text)]
+
+
+class TapQuery(Schema):
+    """The queue or exchange to watch."""
+
+    vhost: _Text = Field(min_length=1, max_length=255)
+    name: _Text = Field(max_length=255, description="The name of the queue, stream or exchange.")
+    kind: Literal["queue", "exchange"] = "queue"
+
+
+class TapIn(TapQuery, StrictSchema):
+    """A tap to run."""
+
+    search: _Text = Field("", max_length=1000, description="Only messages that match: text, an ID or `field:value`.")
+    count: Annotated[int | None, accept_text()] = Field(None, ge=1, description="Stop after this many messages.")
+    duration_s: Annotated[int, accept_text("s")] = Field(DEFAULT_DURATION_S, ge=1, le=MAX_DURATION_S)
+    reveal: _Text = Field("", max_length=MAX_REASON, description="A reason to show masked values. It is audited.")
+
+
+class TapPreview(Schema):
+    """What a tap would show."""
+
+    can_start: bool
+    summary: str
+    blind_spots: list[str] = Field(description="The messages that the tap can't see.")
+    risks: list[str] = Field(description="How the tap could still affect applications.")
+
+
+@router.get(f"{_PATH}/plan", operation_id="plan_tap", response=TapPreview, summary="Preview a live tap")
+def plan_tap(request: HttpRequest, broker_id: int, query: Query[TapQuery]) -> TapPlan:
+    """Describe a tap without changing the broker. Requires the permission to peek."""
+    rights = get_api_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    with convert_peek_errors_to_http():
+        return preview_tap(rights, broker, TapTarget(query.vhost, query.kind, query.name))
+
+
+@router.post(
+    _PATH,
+    operation_id="run_tap",
+    summary="Watch messages live",
+    openapi_extra={"responses": {200: {"description": "OK", **build_openapi_media_types(MEDIA_TYPES)}}},
+)
+def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpResponse:
+    """Stream copies of messages as they are published. Requires the permission to peek.
+
+    Each line has a `message` or a `status`. A status is sent when the tap is running, every 5 seconds, and last. The
+    last one has the `state` `ended`, with `end_reason`, `failed` and the number of `missed` messages.
+
+    Closing the connection stops the tap.
+    """
+    plan = plan_tap(request, broker_id, body)
+    if not plan.can_start:
+        raise ProblemError(422, plan.refusal)
+    actor = get_api_actor(request)
+    target = TapTarget(body.vhost, body.kind, body.name)
+    tap = TapRequest(get_broker_or_404(actor.rights, broker_id), target, body.duration_s, body.reveal)
+    session = TapSession(actor, tap, partial(reload_rights, request))
+
+    def iter_lines() -> Iterator[bytes]:
+        with closing(iter_event_batches(session, body.search, body.count, pause_s=_PAUSE_S)) as batches:
+            yield from map(msgspec.json.Encoder().encode_lines, batches)
+
+    media_type = request.get_preferred_type(list(MEDIA_TYPES)) or "application/x-ndjson"
+    return build_streaming_response(request, iter_lines(), media_type)

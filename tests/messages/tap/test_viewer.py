@@ -1,0 +1,57 @@
+"""Tests for the sampling and limits of a tap's page, without a broker."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers.clock import now_s
+from brokers.messages.tap.source import TapTarget
+from brokers.rabbitmq.amqp.channel import Delivery
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.messages.actions.tap import TapRequest, TapSession
+from dashboard.messages.views import tap_viewer
+from tests.support.builders import make_broker
+
+pytestmark = pytest.mark.django_db
+
+
+@pytest.fixture
+def session(clock, monkeypatch):
+    clock.freeze(1_800_000_000_000)
+    monkeypatch.setattr("brokers.clock.monotonic", now_s)
+    monkeypatch.setattr(tap_viewer, "MAX_LISTED", 30)
+    actor = get_command_line_actor()
+    return TapSession(actor, TapRequest(make_broker("shop"), TapTarget("/", "queue", "work")), lambda: actor.rights)
+
+
+def deliver(session, bodies, key=b"order.new"):
+    session.buffer.extend(Delivery(0, False, b"orders", key, b"\0\0", body) for body in bodies)
+
+
+def test_heavy_traffic_shows_the_newest_and_counts_the_rest(session, clock):
+    viewer = tap_viewer.TapViewer(session)
+    for _ in range(3):
+        deliver(session, [b"{}"] * 5000)
+        update = viewer.build_update("", is_paused=False)
+        clock.advance(1)
+    status = update["status"]
+    assert [message["number"] for message in update["messages"]] == list(range(14_981, 15_001))
+    assert (status.received, status.shown, status.missed, update["oldest"]) == (15_000, 70, 14_930, 9991)
+
+
+def test_search_applies_before_sampling_and_to_listed_messages(session):
+    viewer = tap_viewer.TapViewer(session)
+    deliver(session, [b'{"order": 7}', b'{"order": 8}'])
+    viewer.build_update("", is_paused=False)
+    deliver(session, [b'{"order": %d}' % number for number in range(200)])
+    assert viewer.build_update("order:7", is_paused=True)["matching"] == [1]
+    update = viewer.build_update("order:7", is_paused=False)
+    assert [message["number"] for message in update["messages"]] == [10]
+    assert (update["status"].not_matching, update["status"].missed) == (199, 0)
+
+
+def test_message_text_stays_text(session):
+    deliver(session, [b"<img src=x>"], key=b"<img src=y>\xff")
+    (message,) = tap_viewer.TapViewer(session).build_update("", is_paused=False)["messages"]
+    assert "<img" not in message["row"] + message["card"]
+    assert "&lt;img src=y&gt;" in message["row"]
