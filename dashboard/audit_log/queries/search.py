@@ -45,7 +45,7 @@ NO_CHANGE = Q(
     action__in=(
         *("user.sign_in", "user.sign_out", "letters.look", "letters.dry_run", "aliveness_test"),
         *("letters.scan", "letters.view_scan", "letters.view_copies", "letters.cancel_scan", "letters.discard_scan"),
-        *("letters.reveal", "broker.test", "broker.poll_now", "channel.test"),
+        *("letters.reveal", "letters.tap", "broker.test", "broker.poll_now", "channel.test"),
     )
 ) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
 _UNDO_STEPS = AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b"").order_by()
