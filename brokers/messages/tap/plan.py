@@ -52,8 +52,8 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
 
 def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
-        f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s. Until "
-        "then, unroutable messages reach only the tap, instead of being returned or sent to an alternate exchange."
+        f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s (15 s "
+        "if Warren hangs). Until then, its messages can be lost instead of returned or sent to an alternate exchange."
     )
     failure = "Warren is killed or the tap’s node fails" if source.is_cluster else "Warren is killed"
     yield f"If {failure}, publishers can get nacks for messages that did reach their queues."

@@ -92,7 +92,7 @@ def _render_message(message: TappedMessage, content: Content) -> dict[str, str]:
         "can_export": can_export,
     }
     return {
-        "row": render_to_string("messages/tap/row.html", context),
-        "card": render_to_string("messages/message.html", context),
+        "row": render_to_string("messages/tap/row.html", context).strip(),
+        "card": render_to_string("messages/message.html", context).strip(),
         "json": msgspec.json.encode(serialize_message(message, content)).decode() if can_export else "",
     }

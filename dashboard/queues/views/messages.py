@@ -26,7 +26,6 @@ from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.streams import parse_stream_offset
-from brokers.messages.tap.source import TapTarget
 from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
@@ -54,7 +53,6 @@ from dashboard.messages.queries.peek_callout import (
     parse_peek_count,
 )
 from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
-from dashboard.messages.views.tap import build_tap_context
 from dashboard.queues.views.header import build_header_context
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.
@@ -95,14 +93,6 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     except (ActionRefusedError, JobError) as error:
         problem = str(error)
     return _render_messages_tab(request, broker, queue, callout(), messages, problem)
-
-
-@require_safe
-def queue_tap_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show the Watch live page. Loading it starts no tap."""
-    queue, broker = get_queue_or_404(request, broker_id)
-    context = build_tap_context(get_request_rights(request), broker, TapTarget(queue.vhost, "queue", queue.name))
-    return render(request, "messages/tap/page.html", context | build_header_context(request, queue, "messages"))
 
 
 @require_safe
@@ -272,7 +262,6 @@ def _build_queue_page_url(name: str, broker: Broker, queue: VisibleQueue) -> str
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/dead-letters/queue", queue_messages_page, name="dead_letter_queue"),
     path("brokers/<id:broker_id>/queue/messages", queue_messages_page, name="messages"),
-    path("brokers/<id:broker_id>/queue/live", queue_tap_page, name="queue_tap"),
     path("brokers/<id:broker_id>/queue/reading", peek_progress_view, name="reading"),
     path("brokers/<id:broker_id>/dead-letters/letter", download_message, name="download_message"),
 ]

@@ -34,7 +34,7 @@ export class TapList {
       if (!numbers.has(this.#opened?.number)) this.#open(null);
     }
     for (const message of messages) {
-      this.#rows.insertAdjacentHTML("afterbegin", message.row.trim());
+      this.#rows.insertAdjacentHTML("afterbegin", message.row);
       const row = this.#rows.firstElementChild;
       row.dataset.number = message.number;
       this.#messages.set(message.number, { ...message, row });

@@ -62,7 +62,9 @@ def test_unsafe_binding_is_skipped_with_its_reason(topology, reason):
     assert [one.reason for one in selection.skipped] == [reason]
 
 
-@pytest.mark.parametrize(("kind", "key"), [("fanout", ""), ("topic", "#"), ("topic", "a.*"), ("x-consistent-hash", "1")])
+@pytest.mark.parametrize(
+    ("kind", "key"), [("fanout", ""), ("topic", "#"), ("topic", "a.*"), ("x-consistent-hash", "1")]
+)
 def test_binding_to_an_exchange_that_routes_everything_is_copied(kind, key):
     selection = Vhost({"x": "topic", "y": kind}, ("x", "a.*", "y"), ("y", key, "q")).select()
     assert selection.copies == (BindingCopy("x", "a.*"),)

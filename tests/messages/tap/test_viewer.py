@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from brokers.clock import now_s
+from brokers.content.models import MaskingRule
 from brokers.messages.tap.source import TapTarget
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts.audit import get_command_line_actor
@@ -48,6 +50,15 @@ def test_search_applies_before_sampling_and_to_listed_messages(session):
     update = viewer.build_update("order:7", is_paused=False)
     assert [message["number"] for message in update["messages"]] == [10]
     assert (update["status"].not_matching, update["status"].missed) == (199, 0)
+
+
+def test_odd_messages_can_be_searched_and_sent(session):
+    MaskingRule.objects.create(kind="field", pattern="a")
+    bodies = [b"", b"\xff\0", rb'{"a": 1, "\ud800": "\ud800"}', b"[" * 5000, b'{"b": NaN}', b"x" * (2 << 20)]
+    deliver(session, [*bodies, msgspec.msgpack.encode({"b": float("nan"), "c": b"\xff", "d": 2**64 - 1})])
+    session.buffer.extend([Delivery(0, False, b"\xff", b"order", b"\x20\0\0\0\0\x03\x01a?", b"{}")])
+    update = tap_viewer.TapViewer(session).build_update("order", is_paused=False)
+    assert len(msgspec.json.decode(msgspec.json.encode(update))["messages"]) == 8
 
 
 def test_message_text_stays_text(session):
