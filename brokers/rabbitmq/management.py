@@ -17,7 +17,7 @@ from brokers.rabbitmq.errors import ErrorKind, NotFoundError, NoVhostPermissions
 from brokers.rabbitmq.hosting import describe_how_to_grant_vhost_access
 from brokers.rabbitmq.http import BrokerResponse, Client, Limits, RequestStats
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
-from brokers.rabbitmq.own_queues import is_tap_queue
+from brokers.rabbitmq.own_queues import is_tap_object
 from brokers.rabbitmq.streams import StreamConsumer, StreamPublisher
 from brokers.rabbitmq.structs import (
     AUTO_SCAN_TAG,
@@ -474,7 +474,7 @@ class Management:
             if error.kind is not ErrorKind.TOO_LARGE:
                 raise
             queues = list(self._iter_paginated_queues(segments, query, vhost))
-        return deduplicate_objects([queue for queue in queues if not is_tap_queue(queue.name)])
+        return deduplicate_objects([queue for queue in queues if not is_tap_object(queue.name)])
 
     def _iter_paginated_queues(self, segments: list[str], query: dict[str, str], vhost: str | None) -> Iterator[Queue]:
         """Yield the queues from all pages. Pages can shift between requests, so a queue may appear twice."""
@@ -517,7 +517,7 @@ def quote_path_segment(name: str) -> str:
 
 
 def _omit_tap_bindings(bindings: list[Binding]) -> list[Binding]:
-    return [binding for binding in bindings if not is_tap_queue(binding.destination)]
+    return [binding for binding in bindings if not is_tap_object(binding.destination)]
 
 
 def _get_vhost_segments(vhost: str | None) -> list[str]:

@@ -13,7 +13,7 @@ import msgspec
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_queue
+from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
 from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.structs import Overview
@@ -205,7 +205,7 @@ def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str
     if answer.status != 200:
         raise response_errors.build_status_error(answer, api.endpoint, missing_tag="administrator", root=True)
     by_vhost = defaultdict[str, list[_ListedObject]](list)
-    is_warrens = is_tap_queue if kind == "queues" else is_replay_exchange
+    is_warrens = is_tap_object if kind == "queues" else is_replay_exchange
     with response_errors.translate_decode_errors(answer, api.endpoint):
         for listed in msgspec.json.decode(answer.body, type=list[_ListedObject]):
             if not is_warrens(listed.name):

@@ -8,7 +8,7 @@ from typing import Final
 from brokers.libraries.client_names import normalize_client_name
 from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
 from brokers.rabbitmq.channels import get_client_library
-from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, is_tap_queue
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, is_tap_object
 from brokers.registry.temporary_queues import is_temporary_queue
 from brokers.usage import events
 from brokers.usage.authors import AuthoredChange, hash_object_identity
@@ -170,7 +170,7 @@ class EventInterpreter:
         if get_text_field(event, _ACTOR) != self._management_user:
             return False
         names = (get_text_field(event, field) for field in ("name", "destination_name"))
-        return get_text_field(event, "consumer_tag") == TAP_CONSUMER_TAG or any(map(is_tap_queue, names))
+        return get_text_field(event, "consumer_tag") == TAP_CONSUMER_TAG or any(map(is_tap_object, names))
 
     def _record_operation(self, event: Event, operation: UsageOperation, kind: str, name: str, at_ms: int) -> None:
         if (user := get_text_field(event, _ACTOR)) not in INTERNAL_USERS:

@@ -19,7 +19,7 @@ from brokers.by_broker import BrokerCache
 from brokers.collect.snapshot.slot_positions import NOBODY, IdArrayCache, ValuesById
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.incremental_parser import Labels
-from brokers.rabbitmq.own_queues import is_tap_queue
+from brokers.rabbitmq.own_queues import is_tap_object
 from brokers.registry.slots import UNDEFINED, ObjectIndex, ObjectName
 from brokers.registry.temporary_queues import is_deleted_if_unreported, is_known_as_temporary
 from brokers.series.metrics import Kind
@@ -106,7 +106,7 @@ class LabelCache:
         for raw in fresh:
             name = parse_object_name(raw, kind, escaped=self.escaped)
             # Without an ID, a tap's queue reaches no page, total, detector or alert rule.
-            if name is None or (kind is Kind.QUEUE and is_tap_queue(name.name)):
+            if name is None or (kind is Kind.QUEUE and is_tap_object(name.name)):
                 cache[raw] = -1
                 continue
             slot = self.directory.get_object_id(kind, *name)

@@ -10,11 +10,11 @@ from brokers.collect.responses.families import READY
 from brokers.collect.responses.streams import TappedStream
 from brokers.collect.responses.types import NO_SAMPLES, Scrape
 from brokers.collect.snapshot.labels import LabelCache
-from brokers.rabbitmq.own_queues import TAP_QUEUE_PREFIX
+from brokers.rabbitmq.own_queues import TAP_PREFIX
 from brokers.series.codec import Table
 from brokers.series.metrics import HAS_TAP_QUEUE, Kind
 
-_TAP_LABEL = f'queue="{TAP_QUEUE_PREFIX}'.encode()
+_TAP_LABEL = f'queue="{TAP_PREFIX}'.encode()
 
 
 def flag_tap_queues(broker: Table, scrape: Scrape, labels: LabelCache) -> Table:

@@ -7,7 +7,7 @@ from typing import Final
 
 from brokers.messages.errors import TapError
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.own_queues import TAP_QUEUE_PREFIX
+from brokers.rabbitmq.own_queues import TAP_PREFIX
 from brokers.rabbitmq.policy import find_matching_policy
 from brokers.rabbitmq.structs import Policy
 from brokers.rabbitmq.vhost_policies import VhostPolicies
@@ -48,7 +48,7 @@ def check_policies(policies: VhostPolicies, vhost: str, queue: str) -> str:
                 if not key.startswith(_HARMLESS_KEYS):
                     raise TapError(
                         f"The policy {policy.name} sets {key} on the tap’s queue, which could affect publishers. "
-                        f"Exclude {TAP_QUEUE_PREFIX}* from the policy."
+                        f"Exclude {TAP_PREFIX}* from the policy."
                     )
                 if key in _LOWEST_LIMITS and isinstance(value, int) and value < _LOWEST_LIMITS[key]:
                     warning = (

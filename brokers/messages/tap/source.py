@@ -14,7 +14,7 @@ from brokers.messages.tap.cycles import fetch_cycle_bindings
 from brokers.messages.tap.queue import check_policies
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.own_queues import TAP_QUEUE_PREFIX, is_own_queue
+from brokers.rabbitmq.own_queues import TAP_PREFIX, is_own_queue
 from brokers.rabbitmq.routing import Router, to_amqp_exchange_name
 from brokers.rabbitmq.structs import Binding, Exchange, Queue
 from brokers.rabbitmq.vhost_policies import VhostPolicies
@@ -44,7 +44,7 @@ class TapSource:
         if target.kind == "queue" and (not target.name or is_own_queue(target.name)):
             raise TapError("Choose an application’s queue. Warren’s own queues can’t be watched.")
         self.target = target
-        self.tap_queue = TAP_QUEUE_PREFIX + secrets.token_hex(8)
+        self.tap_queue = TAP_PREFIX + secrets.token_hex(8)
         self.selection = BindingSelection()
         self.check_interval_s = _SHORTEST_INTERVAL_S
         self.policy_warning = ""

@@ -27,7 +27,7 @@ from brokers.rabbitmq.operations.operation import (
 )
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.operations.undo_steps import UndoPlan, plan_undo
-from brokers.rabbitmq.own_queues import is_tap_queue
+from brokers.rabbitmq.own_queues import is_tap_object
 
 _SLOW_LIMITS: Final = Limits(connect=2.5, read=110.0, total=115.0)
 _NO_RESPONSE: Final = frozenset({ErrorKind.TOO_SLOW, ErrorKind.RESET, ErrorKind.TRUNCATED})
@@ -97,7 +97,7 @@ class OperationCalls:
             document = msgspec.json.decode(answer.body)
         if isinstance(document, list) and segments[0] in _QUEUE_NAME_KEYS:
             key = _QUEUE_NAME_KEYS[segments[0]]
-            return [row for row in document if not (key in row and is_tap_queue(row[key]))]
+            return [row for row in document if not (key in row and is_tap_object(row[key]))]
         return document
 
     def prepare_change(self, step: Step) -> Change:

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.rabbitmq.own_queues import is_tap_queue
+from brokers.rabbitmq.own_queues import is_tap_object
 from brokers.rabbitmq.permissions.expression import Engine, get_regex_engine
 
 TagList = tuple[str, ...]
@@ -133,7 +133,7 @@ def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str
         queues.setdefault(queue.vhost, []).append(queue.name)
     destinations: dict[tuple[str, str], set[str]] = {}
     for binding in definitions.bindings:
-        if not is_tap_queue(binding.destination):
+        if not is_tap_object(binding.destination):
             destinations.setdefault((binding.vhost, binding.source), set()).add(binding.destination)
     return AccessIndex(
         rabbitmq,

@@ -15,7 +15,7 @@ from itertools import count
 import pytest
 import requests
 
-from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, TAP_QUEUE_PREFIX
+from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, TAP_PREFIX
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.dashboard_server import sign_in
 from tests.support.outcomes import repeating
@@ -143,7 +143,7 @@ def test_taps_leave_only_audit_entries(node, make_dashboard):
             query(server, "UPDATE problems_detectorrecord SET due_ms = 0")
             page = sign_in(server).get(f"{server.url}/brokers/1/exchange?vhost={VHOST}&name=dlx", timeout=60)
             assert page.ok
-            assert TAP_QUEUE_PREFIX not in page.text
+            assert TAP_PREFIX not in page.text
 
             running["work"].send_signal(signal.SIGSTOP)
             wait_until(lambda: count_taps(node) == 2, 60, "RabbitMQ disconnects the frozen tap")
