@@ -128,7 +128,7 @@ TASKS = (
         lease=False,
         queue=QUEUE,
     ),
-    # These six lease each check, replay, listener, queue or destination separately.
+    # These lease each check, replay, listener, queue, tap or destination separately.
     PeriodicTask(
         name="dashboard.problems.tasks.check",
         label="Advice and permission checks",
@@ -170,6 +170,15 @@ TASKS = (
         interval_s=60,
         lease=False,
         threads=2,
+    ),
+    PeriodicTask(
+        name="brokers.messages.tasks.clean_up_taps",
+        label="Cleanup after live taps",
+        run="brokers.messages.tap.slots.clean_up_abandoned_taps",
+        interval_s=5,
+        brokers="brokers.messages.tap.due_check.list_broker_ids_with_abandoned_taps",
+        lease=False,
+        queue=QUEUE,
     ),
     PeriodicTask(
         name="dashboard.audit_log.forwarding.forward_entries",

@@ -488,6 +488,8 @@ class TapSlot(models.Model):
     # Without a constraint, the previous release can still delete a broker.
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
     number = models.PositiveSmallIntegerField()
+    vhost = models.TextField(default="")
+    exchange = models.TextField(default="")
     claim = models.CharField(max_length=16, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 

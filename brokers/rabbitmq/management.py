@@ -83,7 +83,7 @@ class Management:
     """A thread-safe client for one broker's management API.
 
     Every method can raise BrokerError. Methods that return lists include only the objects that the user is allowed to
-    see. They omit the queues and bindings of Warren's live taps, unless the request names the tap's queue.
+    see. They omit the objects of Warren's live taps, unless the request names one.
 
     To track the load on the broker, pass a `measured` callback, which is called with each request's duration and size.
     """
@@ -186,7 +186,8 @@ class Management:
 
     def list_exchanges(self, vhost: str | None = None) -> list[Exchange]:
         """Return the exchanges and their statistics, for one vhost or for all accessible vhosts."""
-        return deduplicate_objects(self._fetch_list(["exchanges", *_get_vhost_segments(vhost)], Exchange, vhost=vhost))
+        exchanges = self._fetch_list(["exchanges", *_get_vhost_segments(vhost)], Exchange, vhost=vhost)
+        return deduplicate_objects([exchange for exchange in exchanges if not is_tap_object(exchange.name)])
 
     def list_bindings(self, vhost: str | None = None) -> list[Binding]:
         """Return the bindings, including those of the default exchange."""
@@ -196,6 +197,9 @@ class Management:
         """Return the bindings from an exchange to queues and other exchanges."""
         bindings = self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
         return _omit_tap_bindings(bindings)
+
+    def list_bindings_to_exchange(self, vhost: str, name: str) -> list[Binding]:
+        return self._fetch_list(["exchanges", vhost, name, "bindings", "destination"], Binding, vhost=vhost)
 
     def list_policies(self, vhost: str | None = None) -> list[Policy]:
         return self._fetch_list(["policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)

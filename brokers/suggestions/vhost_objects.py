@@ -205,10 +205,9 @@ def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str
     if answer.status != 200:
         raise response_errors.build_status_error(answer, api.endpoint, missing_tag="administrator", root=True)
     by_vhost = defaultdict[str, list[_ListedObject]](list)
-    is_warrens = is_tap_object if kind == "queues" else is_replay_exchange
     with response_errors.translate_decode_errors(answer, api.endpoint):
         for listed in msgspec.json.decode(answer.body, type=list[_ListedObject]):
-            if not is_warrens(listed.name):
+            if not is_tap_object(listed.name) and (kind == "queues" or not is_replay_exchange(listed.name)):
                 by_vhost[listed.vhost].append(listed)
     return by_vhost
 

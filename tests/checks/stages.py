@@ -94,6 +94,7 @@ GATE = (*_SEQUENTIAL, *(replace(stage, concurrent=True) for stage in _CONCURRENT
 # so a new folder can't be missed.
 FOLDERS = {
     "messages": "brokers/libraries brokers/messages messages/auto_scans messages/scans",
+    "tap": "messages/tap",
     "apps": "apps",
     "replays": "brokers/jobs common/confirmations messages",
     "polling": "brokers cluster/probe cluster/readiness",
@@ -112,7 +113,7 @@ FOLDERS = {
 _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
-_WORKERS = {"charts": 2, "apps": 0, "tour": 0}
+_WORKERS = {"charts": 2, "tap": 2, "apps": 0, "tour": 0}
 _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/scorecard",
     "--ignore=tests/apps/permissions",
@@ -145,6 +146,7 @@ _CONTRACT = (
     "brokers/messages/test_message_round_trip.py",
     "brokers/messages/test_peek_planning_real.py",
     "messages/replays/test_command.py",
+    "messages/tap/test_session.py",
 )
 
 

@@ -26,8 +26,10 @@ def test_tap_is_visible_only_by_name(broker, vhost, amqp):
     channel.exchange_declare("orders", "topic", durable=True)
     channel.queue_declare("picking", durable=True)
     channel.queue_declare(TAP, exclusive=True, arguments={"x-queue-type": "classic", "x-dead-letter-exchange": TAP})
-    for queue in ("picking", TAP):
-        channel.queue_bind(queue, "orders", "order.*")
+    channel.exchange_declare(TAP, "fanout", auto_delete=True, internal=True)
+    channel.queue_bind(TAP, TAP)
+    channel.exchange_bind(TAP, "orders", "order.*")
+    channel.queue_bind("picking", "orders", "order.*")
     registered = register_test_broker(broker)
     calls = OperationCalls(get_management_user_client(registered))
     exchange = {"vhost": vhost, "name": "orders"}
@@ -35,7 +37,7 @@ def test_tap_is_visible_only_by_name(broker, vhost, amqp):
 
     views = {
         "queues": calls.api.list_queues(vhost),
-        "topology": (topology.queues, topology.bindings),
+        "topology": (topology.queues, topology.exchanges, topology.bindings),
         "exchange bindings": calls.api.list_exchange_bindings(vhost, "orders"),
         "exchange page": calls.fetch_json("exchanges", vhost, "orders", "bindings", "source"),
         "undo": find_cascading_deletions(calls.fetch_json, "exchange", exchange),
@@ -48,4 +50,4 @@ def test_tap_is_visible_only_by_name(broker, vhost, amqp):
 
     assert [name for name, view in views.items() if TAP in repr(view) or "picking" not in repr(view)] == []
     assert calls.api.fetch_queue(vhost, TAP).exclusive
-    assert {one.source for one in calls.api.list_queue_bindings(vhost, TAP)} == {"", "orders"}
+    assert {one.source for one in calls.api.list_bindings_to_exchange(vhost, TAP)} == {"orders"}

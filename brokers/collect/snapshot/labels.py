@@ -106,7 +106,7 @@ class LabelCache:
         for raw in fresh:
             name = parse_object_name(raw, kind, escaped=self.escaped)
             # Without an ID, a tap's queue reaches no page, total, detector or alert rule.
-            if name is None or (kind is Kind.QUEUE and is_tap_object(name.name)):
+            if name is None or (kind in {Kind.QUEUE, Kind.EXCHANGE} and is_tap_object(name.name)):
                 cache[raw] = -1
                 continue
             slot = self.directory.get_object_id(kind, *name)

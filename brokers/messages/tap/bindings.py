@@ -101,7 +101,7 @@ def is_application_binding(binding: Binding) -> bool:
     """Exclude implicit bindings and Warren's own. Two taps would otherwise keep each other's bindings alive."""
     if not binding.source or is_replay_exchange(binding.source):
         return False
-    return _leads_to_exchange(binding) or not is_own_queue(binding.destination)
+    return not is_own_queue(binding.destination)
 
 
 def _leads_to_exchange(binding: Binding) -> bool:

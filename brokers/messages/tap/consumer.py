@@ -1,4 +1,4 @@
-"""The AMQP side of a tap: its queue, bindings and consumer.
+"""The AMQP side of a tap: its exchange, queue, bindings and consumer.
 
 Every copy is consumed at once, because RabbitMQ counts a copy that it drops like a lost message.
 """
@@ -22,9 +22,9 @@ from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
 MAX_RATE: Final = 15_000
 MAX_BYTE_RATE: Final = 20 << 20
 _BURST_S: Final = 3
-_PREFETCH: Final = 1000
 _STREAM_PREFETCH: Final = 200
-# A queue's length limit doesn't cover unacked messages.
+# Automatic acks cost the broker much less, but it then holds up to 200 unsent messages outside the queue's limits.
+_LARGEST_AUTO_ACKED: Final = 80_000
 _UNACKED_BYTES: Final = 16 << 20
 _BACKLOG_INTERVAL_S: Final = 0.25
 # A message that was routed to a deleted queue is nacked, so those in flight get time to arrive.
@@ -39,17 +39,22 @@ class TapConsumer:
         self.bound: frozenset[BindingCopy] = frozenset()
         self.forbidden: frozenset[BindingCopy] = frozenset()
         self._connection = connection
-        self._queue = name.encode()
+        self._name = name.encode()
         self._buffer = buffer
         self._is_stream = is_stream
         self._rate = TokenBucket(MAX_RATE, MAX_RATE * _BURST_S)
         self._byte_rate = TokenBucket(MAX_BYTE_RATE, MAX_BYTE_RATE * _BURST_S)
-        self._prefetch = _STREAM_PREFETCH if is_stream else _PREFETCH
+        # 0 means automatic acks.
+        self._prefetch = _STREAM_PREFETCH if is_stream else 0
         self._recent_count = 0
         self._recent_bytes = 0
         self._counted_at = clock.monotonic()
         if not is_stream:
             connection.declare_exclusive_queue(name, queue.build_queue_arguments(name))
+            # See `slots` for this exchange's purpose. The federation plugin ignores internal exchanges.
+            requests = connection.get_request_channel()
+            requests.declare_internal_fanout(self._name, queue.build_exchange_arguments(name))
+            requests.bind_queue(self._name, self._name, b"")
         self._channel = connection.channel()
         self._subscribe()
 
@@ -64,7 +69,7 @@ class TapConsumer:
         self._rate.spend(len(deliveries))
         self._byte_rate.spend(size)
         self._buffer.extend(deliveries)
-        if self._channel.error is None:
+        if self._prefetch and self._channel.error is None:
             self._channel.ack(deliveries[-1].tag, multiple=True)
         deliveries.clear()
         self._connection.flush()
@@ -82,49 +87,52 @@ class TapConsumer:
 
     def unbind_all_except(self, wanted: Collection[BindingCopy]) -> None:
         for copy in self.bound.difference(wanted):
-            self._connection.get_request_channel().unbind_queue(self._queue, *_encode_binding(copy))
+            self._connection.get_request_channel().unbind_exchange(self._name, *_encode_binding(copy))
             self.bound -= {copy}
             self.receive()
 
     def bind(self, copy: BindingCopy) -> None:
         try:
-            self._connection.get_request_channel().bind_queue(self._queue, *_encode_binding(copy))
+            self._connection.get_request_channel().bind_exchange(self._name, *_encode_binding(copy))
         except ForbiddenError:
             self.forbidden |= {copy}
         except NotFoundError:
-            return  # the exchange was just deleted, and the original binding with it
+            # If the source was just deleted, so was the original binding. Only the tap's own exchange matters.
+            self._connection.get_request_channel().check_exchange_exists(self._name)
         else:
             self.bound |= {copy}
 
     def remove_queue(self) -> None:
         if self._is_stream:
             return
-        self.unbind_all_except(())
+        # This removes all bindings at once.
+        self._connection.get_request_channel().delete_exchange(self._name)
         settled_at = clock.monotonic() + _SETTLE_S
         while clock.monotonic() < settled_at:
             self.receive(0.05)
         if self._channel.error is None:
             self._channel.cancel_consumer(_TAG)
             self.receive()
-        self._buffer.count_unread(self._connection.get_request_channel().delete_queue(self._queue, only_empty=False))
+        self._buffer.count_unread(self._connection.get_request_channel().delete_queue(self._name, only_empty=False))
 
     def _subscribe(self) -> None:
         offset = ((b"x-stream-offset", Field("S", b"next")),) if self._is_stream else ()
         self._channel.set_prefetch(self._prefetch)
-        self._channel.consume(self._queue, offset, tag=_TAG)
+        self._channel.consume(self._name, offset, auto_ack=not self._prefetch, tag=_TAG)
 
     def _check_backlog(self) -> None:
         average_size = max(1, self._recent_bytes // self._recent_count)
         self._recent_count = 0
         self._recent_bytes = 0
         self._counted_at = clock.monotonic()
-        ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._queue)
+        ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._name)
         if ready > queue.MAX_LENGTH // 4 or ready * average_size > queue.MAX_BYTES // 2:
             raise TapError("Messages arrived faster than Warren could read them.")
-        prefetch = max(1, min(_PREFETCH, _UNACKED_BYTES // average_size))
-        if not self._prefetch / 2 < prefetch < self._prefetch * 2:
-            self._prefetch = prefetch
+        prefetch = max(1, _UNACKED_BYTES // average_size) if average_size > _LARGEST_AUTO_ACKED else 0
+        if not self._prefetch / 2 <= prefetch <= self._prefetch * 2:
             self._channel.cancel_consumer(_TAG)
+            self.receive()
+            self._prefetch = prefetch
             self._subscribe()
 
 

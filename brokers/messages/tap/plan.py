@@ -55,9 +55,14 @@ def _describe_risks(source: TapSource) -> Iterator[str]:
         f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s (15 s "
         "if Warren hangs). Until then, its messages can be lost instead of returned or sent to an alternate exchange."
     )
-    failure = "Warren is killed or the tap’s node fails" if source.is_cluster else "Warren is killed"
-    yield f"If {failure}, publishers can get nacks for messages that did reach their queues."
-    yield "The copies add load, and the tap’s connection and queue count toward the broker’s limits."
+    yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
+    if source.is_cluster:
+        yield (
+            "If the tap’s node fails, publishers get such nacks, or wait for confirms, until Warren has removed the "
+            "tap. For that, Warren must be able to reach another node."
+        )
+    yield "RabbitMQ may refuse to import definitions that it exported during a tap. Warren’s import accepts them."
+    yield "The copies can slow a busy broker. The tap also uses a connection, an exchange and a queue."
 
 
 def _join_bindings(bindings: Iterable[BindingCopy | Skipped]) -> str:

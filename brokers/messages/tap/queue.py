@@ -1,4 +1,4 @@
-"""The arguments of a tap's queue, and the policies that it can run under."""
+"""The arguments of a tap's queue and exchange, and the policies that they can run under."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LOWEST_LIMITS: Final = {"max-length": MAX_LENGTH // 4, "max-length-bytes": MAX_
 _HARMLESS_KEYS: Final = (
     *("overflow", "dead-letter-", "federation-upstream", "max-", "message-ttl", "expires", "queue-", "ha-"),
     *("consumer-", "delayed-retry-", "delivery-limit", "stream-", "alternate-exchange", "initial-cluster-size"),
-    *("member-placement-tag", "target-group-size", "shards-per-node", "routing-key"),
+    *("member-placement-tag", "target-group-size"),
 )
 
 
@@ -32,25 +32,36 @@ def build_queue_arguments(name: str) -> Table:
         (b"x-max-length", Field("l", MAX_LENGTH)),
         (b"x-max-length-bytes", Field("l", MAX_BYTES)),
         (b"x-overflow", Field("S", b"drop-head")),
-        # No exchange has this name.
-        (b"x-dead-letter-exchange", Field("S", name.encode())),
+        (b"x-dead-letter-exchange", _name_missing_exchange(name)),
         # The federation plugin ignores queues with this argument.
         (b"x-internal-purpose", Field("S", b"warren-tap")),
     )
 
 
-def check_policies(policies: VhostPolicies, vhost: str, queue: str) -> str:
+def build_exchange_arguments(name: str) -> Table:
+    return ((b"alternate-exchange", _name_missing_exchange(name)),)
+
+
+def _name_missing_exchange(name: str) -> Field:
+    return Field("S", f"{name}.none".encode())
+
+
+def check_policies(policies: VhostPolicies, vhost: str, name: str) -> str:
     """Return a warning if a policy can drop the tap's copies. Raises TapError if one could affect applications."""
     warning = ""
-    for candidates in (policies.policies, policies.operator_policies):
-        for policy in _list_effective_policies(candidates, vhost, queue, policies.version):
+    for kind, candidates in (
+        ("queue", policies.policies),
+        ("queue", policies.operator_policies),
+        ("exchange", policies.policies),
+    ):
+        for policy in _list_effective_policies(candidates, vhost, kind, name, policies.version):
             for key, value in policy.keys.items():
                 if not key.startswith(_HARMLESS_KEYS):
                     raise TapError(
-                        f"The policy {policy.name} sets {key} on the tap’s queue, which could affect publishers. "
+                        f"The policy {policy.name} sets {key} on the tap’s {kind}, which could affect publishers. "
                         f"Exclude {TAP_PREFIX}* from the policy."
                     )
-                if key in _LOWEST_LIMITS and isinstance(value, int) and value < _LOWEST_LIMITS[key]:
+                if kind == "queue" and key in _LOWEST_LIMITS and isinstance(value, int) and value < _LOWEST_LIMITS[key]:
                     warning = (
                         f"Parts of a burst. The policy {policy.name} sets {key} to {value:,} on the tap’s queue, and "
                         "Warren can’t count the copies that RabbitMQ drops."
@@ -58,8 +69,10 @@ def check_policies(policies: VhostPolicies, vhost: str, queue: str) -> str:
     return warning
 
 
-def _list_effective_policies(policies: Iterable[Policy], vhost: str, queue: str, version: str) -> list[Policy]:
+def _list_effective_policies(
+    policies: Iterable[Policy], vhost: str, kind: str, name: str, version: str
+) -> list[Policy]:
     """RabbitMQ may pick any of the matching policies with the highest priority."""
-    matching = [one for one in policies if find_matching_policy([one], vhost, queue, "classic", version=version)]
+    matching = [one for one in policies if find_matching_policy([one], vhost, name, kind=kind, version=version)]
     highest = max((one.priority for one in matching), default=0)
     return [one for one in matching if one.priority == highest]

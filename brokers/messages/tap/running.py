@@ -36,6 +36,7 @@ class Tap:
     def __init__(self, source: TapSource, address: Address, buffer: TapBuffer, stopping: threading.Event) -> None:
         self.plan = build_plan(source)
         self.is_bound = False
+        self.may_have_exchange = False
         self.source = source
         self._address = address
         self._buffer = buffer
@@ -69,8 +70,9 @@ class Tap:
 
     def _consume(self) -> None:
         source = self.source
-        name = source.target.name if source.is_stream else source.tap_queue
+        name = source.target.name if source.is_stream else source.tap_name
         with closing(connect(self._address, TAP_CONNECTION_NAME, heartbeat_s=_HEARTBEAT_S)) as connection:
+            self.may_have_exchange = not source.is_stream
             consumer = TapConsumer(connection, name, self._buffer, is_stream=source.is_stream)
             if source.is_stream:
                 self.is_bound = True
@@ -78,6 +80,7 @@ class Tap:
                 self._start_thread(lambda: self._follow_bindings(consumer))
             self._run_and_stop(lambda: self._receive(consumer))
             consumer.remove_queue()
+            self.may_have_exchange = False
 
     def _receive(self, consumer: TapConsumer) -> None:
         applied = None

@@ -41,26 +41,29 @@ class TapSource:
     def __init__(self, broker: Broker, target: TapTarget) -> None:
         if target.kind == "exchange" and not to_amqp_exchange_name(target.name):
             raise TapError("The default exchange can’t be watched, because RabbitMQ allows no bindings to it.")
-        if target.kind == "queue" and (not target.name or is_own_queue(target.name)):
-            raise TapError("Choose an application’s queue. Warren’s own queues can’t be watched.")
+        if not target.name or is_own_queue(target.name):
+            raise TapError(f"Choose an application’s {target.kind}. Warren’s own can’t be watched.")
         self.target = target
-        self.tap_queue = TAP_PREFIX + secrets.token_hex(8)
+        self.tap_name = TAP_PREFIX + secrets.token_hex(8)
         self.selection = BindingSelection()
         self.check_interval_s = _SHORTEST_INTERVAL_S
         self.policy_warning = ""
         self.router = Router((), (), ())
-        self._api = _get_api(broker, target.vhost)
+        self._api = get_vhost_api(broker, target.vhost)
         self._exchanges: dict[str, Exchange | None] = {}
         self._bindings: dict[str, list[Binding]] = {}
         self._cycles: frozenset[tuple[str, str]] = frozenset()
         overview = self._api.fetch_overview()
         self._version = overview.rabbitmq_version or ""
-        self.is_cluster = len({listener.node for listener in overview.listeners or ()}) != 1
+        nodes = {listener.node for listener in overview.listeners or ()}
+        self.is_cluster = len(nodes) != 1
         watched = self.fetch_target()
         self.is_stream = isinstance(watched, Queue) and watched.type == "stream"
-        # If this node fails, publishers are affected with or without a tap.
-        self.node = (watched.leader or watched.node) if isinstance(watched, Queue) else None
-        if not self.is_stream:
+        if isinstance(watched, Queue) and self.is_stream:
+            self.node = watched.leader or watched.node
+        else:
+            # If the tap's node fails, the management API must still work, to remove the tap.
+            self.node = max((node for node in nodes if node != overview.node), default=None)
             self.check_policies()
             self._cycles = fetch_cycle_bindings(broker, target.vhost)
             self.refresh_selection()
@@ -71,7 +74,7 @@ class TapSource:
 
     def check_policies(self) -> None:
         policies = VhostPolicies.fetch(self._api, self.target.vhost, self._version)
-        self.policy_warning = check_policies(policies, self.target.vhost, self.tap_queue)
+        self.policy_warning = check_policies(policies, self.target.vhost, self.tap_name)
 
     def refresh_selection(self, *, reload_exchanges: bool = False) -> None:
         target = self.target
@@ -93,7 +96,8 @@ class TapSource:
 
     def list_tap_bindings(self) -> set[tuple[str, str]]:
         return {
-            (one.source, one.routing_key) for one in self._api.list_queue_bindings(self.target.vhost, self.tap_queue)
+            (one.source, one.routing_key)
+            for one in self._api.list_bindings_to_exchange(self.target.vhost, self.tap_name)
         }
 
     def find_exchange(self, name: str) -> Exchange | None:
@@ -119,7 +123,7 @@ class TapSource:
         return bindings
 
 
-def _get_api(broker: Broker, vhost: str) -> Management:
+def get_vhost_api(broker: Broker, vhost: str) -> Management:
     clients = get_http_clients_or_raise(broker)
     monitoring = Management(clients.endpoint, client=clients.patient)
     return monitoring if monitoring.can_access_vhost(vhost) else get_api_as_management_user(broker)

@@ -140,29 +140,40 @@ class Channel:
     def delete_unused_exchange(self, exchange: bytes) -> None:
         self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x01", f.EXCHANGE_DELETE_OK)
 
-    def unbind_exchange(self, destination: bytes, source: bytes, key: bytes) -> None:
-        names = b"".join(map(f.encode_shortstr, (destination, source, key)))
-        self.call(f.EXCHANGE_UNBIND, b"\x00\x00" + names + b"\x00" + f.encode_longstr(b""), f.EXCHANGE_UNBIND_OK)
+    def declare_internal_fanout(self, exchange: bytes, arguments: Table) -> None:
+        """Declare a transient, internal fanout exchange that RabbitMQ deletes with its last binding."""
+        names = f.encode_shortstr(exchange) + f.encode_shortstr(b"fanout")
+        request = b"\x00\x00" + names + b"\x0c" + f.encode_longstr(encode_table(arguments))
+        self.call(f.EXCHANGE_DECLARE, request, f.EXCHANGE_DECLARE_OK)
+
+    def delete_exchange(self, exchange: bytes) -> None:
+        self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x00", f.EXCHANGE_DELETE_OK)
+
+    def bind_exchange(self, destination: bytes, source: bytes, key: bytes, arguments: Table = ()) -> None:
+        self.call(f.EXCHANGE_BIND, _encode_binding(destination, source, key, arguments), f.EXCHANGE_BIND_OK)
+
+    def unbind_exchange(self, destination: bytes, source: bytes, key: bytes, arguments: Table = ()) -> None:
+        self.call(f.EXCHANGE_UNBIND, _encode_binding(destination, source, key, arguments), f.EXCHANGE_UNBIND_OK)
 
     def declare_queue(self, queue: bytes, arguments: Table = ()) -> None:
         """Declare a durable queue."""
         request = b"\x00\x00" + f.encode_shortstr(queue) + b"\x02" + f.encode_longstr(encode_table(arguments))
         self.call(f.QUEUE_DECLARE, request, f.QUEUE_DECLARE_OK)
 
-    def bind_queue(self, queue: bytes, exchange: bytes, key: bytes, arguments: Table = ()) -> None:
+    def bind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
         request = (
             b"\x00\x00"
             + f.encode_shortstr(queue)
             + f.encode_shortstr(exchange)
             + f.encode_shortstr(key)
             + b"\x00"
-            + f.encode_longstr(encode_table(arguments))
+            + f.encode_longstr(b"")
         )
         self.call(f.QUEUE_BIND, request, f.QUEUE_BIND_OK)
 
-    def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes, arguments: Table = ()) -> None:
+    def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
         names = b"".join(map(f.encode_shortstr, (queue, exchange, key)))
-        self.call(f.QUEUE_UNBIND, b"\x00\x00" + names + f.encode_longstr(encode_table(arguments)), f.QUEUE_UNBIND_OK)
+        self.call(f.QUEUE_UNBIND, b"\x00\x00" + names + f.encode_longstr(b""), f.QUEUE_UNBIND_OK)
 
     def publish_and_roll_back(self, exchange: bytes, key: bytes) -> None:
         """Raise the error that publishing would cause, without delivering a message."""
@@ -345,6 +356,11 @@ class Channel:
             self.connection.write(f.build_method_frame(self.number, f.CHANNEL_CLOSE_OK))
         elif number not in {f.TX_SELECT_OK, f.TX_COMMIT_OK}:  # no call waits for these replies
             self.connection.store_reply(number, payload[4:])
+
+
+def _encode_binding(destination: bytes, source: bytes, key: bytes, arguments: Table) -> bytes:
+    names = b"".join(map(f.encode_shortstr, (destination, source, key)))
+    return b"\x00\x00" + names + b"\x00" + f.encode_longstr(encode_table(arguments))
 
 
 def _parse_delivery(payload: bytes, position: int) -> Delivery:

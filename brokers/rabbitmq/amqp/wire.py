@@ -7,6 +7,7 @@ import socket
 import ssl
 import struct
 from collections.abc import Iterable
+from itertools import count
 from typing import Protocol
 
 from brokers import clock
@@ -28,6 +29,8 @@ FRAME_MAX = 131_072
 _HEADER_MAX = 16 << 20
 _KINDS = frozenset({f.METHOD, f.HEADER, f.BODY, f.HEARTBEAT})
 _READ = 1 << 18
+# Without a prefetch limit, a fast broker could otherwise keep one call reading forever.
+_MOST_READS = 64
 
 
 class FrameReceiver(Protocol):
@@ -137,8 +140,8 @@ class FrameTransport:
         self._socket.close()
 
     def _read_available(self) -> None:
-        """Read and dispatch all data that is available without blocking."""
-        while True:
+        """Read and dispatch the data that is available without blocking."""
+        for reads in count(1):
             try:
                 data = self._socket.recv(_READ)
             except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -151,7 +154,8 @@ class FrameTransport:
                 return
             self._heard_at = clock.monotonic()
             self._dispatch_frames(self._in + data if self._in else data)
-            if len(data) < _READ and not (isinstance(self._socket, ssl.SSLSocket) and self._socket.pending()):
+            is_done = len(data) < _READ or reads >= _MOST_READS
+            if is_done and not (isinstance(self._socket, ssl.SSLSocket) and self._socket.pending()):
                 return
 
     def _dispatch_frames(self, data: bytes) -> None:

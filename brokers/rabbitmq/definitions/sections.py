@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from brokers.rabbitmq.operations.operation import LONGEST_NAME
-from brokers.rabbitmq.own_queues import is_replay_exchange
+from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
 
 Record = dict[str, Any]
 Identity = tuple[str, ...]
@@ -201,8 +201,11 @@ SECTIONS: Final = {
 }
 
 
-def is_replay_route(section: Section, record: Record) -> bool:
-    """Return whether a record is a replay exchange or its binding. Warren declares those whenever it needs them."""
+def is_own_route(section: Section, record: Record) -> bool:
+    """Return whether a record is a replay's or tap's exchange or binding. Warren declares those as needed."""
     if section is EXCHANGES:
-        return is_replay_exchange(str(record.get("name")))
-    return section is BINDINGS and is_replay_exchange(str(record.get("source")))
+        name = str(record.get("name"))
+        return is_replay_exchange(name) or is_tap_object(name)
+    if section is BINDINGS:
+        return is_replay_exchange(str(record.get("source"))) or is_tap_object(str(record.get("destination")))
+    return False

@@ -31,8 +31,6 @@ from brokers.rabbitmq.own_queues import is_tap_object
 
 _SLOW_LIMITS: Final = Limits(connect=2.5, read=110.0, total=115.0)
 _NO_RESPONSE: Final = frozenset({ErrorKind.TOO_SLOW, ErrorKind.RESET, ErrorKind.TRUNCATED})
-# The field that names a queue in the lists under each API path.
-_QUEUE_NAME_KEYS: Final = {"queues": "name", "bindings": "destination", "exchanges": "destination"}
 
 
 class OutcomeUnknownError(BrokerError):
@@ -86,7 +84,7 @@ class OperationCalls:
         self.api = Management(client.endpoint, client=client)
 
     def fetch_json(self, *segments: str, **query: str) -> Any:
-        """Return the JSON at an API path, or None for a 404. Lists omit the queues and bindings of live taps."""
+        """Return the JSON at an API path, or None for a 404. Lists omit the objects of live taps."""
         answer = self.api.get(segments, query)
         if answer.status == HTTPStatus.NOT_FOUND:
             self.api.raise_if_proxy_mishandles_slashes(answer)
@@ -95,9 +93,12 @@ class OperationCalls:
             raise response_errors.build_status_error(answer, self.client.endpoint, missing_tag="administrator")
         with response_errors.translate_decode_errors(answer, self.client.endpoint):
             document = msgspec.json.decode(answer.body)
-        if isinstance(document, list) and segments[0] in _QUEUE_NAME_KEYS:
-            key = _QUEUE_NAME_KEYS[segments[0]]
-            return [row for row in document if not (key in row and is_tap_object(row[key]))]
+        if isinstance(document, list) and segments[0] in {"queues", "exchanges", "bindings"}:
+            return [
+                row
+                for row in document
+                if not any(key in row and is_tap_object(row[key]) for key in ("name", "destination"))
+            ]
         return document
 
     def prepare_change(self, step: Step) -> Change:

@@ -142,7 +142,7 @@ def build_access_index(definitions: Definitions, rabbitmq: str = "", erlang: str
         frozenset(vhost.name for vhost in definitions.vhosts),
         {(row.user, row.vhost): row for row in definitions.permissions},
         topics,
-        {(exchange.vhost, exchange.name): exchange for exchange in definitions.exchanges},
+        {(one.vhost, one.name): one for one in definitions.exchanges if not is_tap_object(one.name)},
         {vhost: tuple(names) for vhost, names in queues.items()},
         destinations,
     )

@@ -15,9 +15,10 @@ from brokers.leases import Lease
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.errors import TapError
 from brokers.messages.tap.buffer import TapBuffer
+from brokers.messages.tap.due_check import LEASE_MS
 from brokers.messages.tap.plan import TapPlan, build_plan
 from brokers.messages.tap.running import Tap
-from brokers.messages.tap.slots import LEASE_MS, acquire_slot
+from brokers.messages.tap.slots import acquire_slot, release_slot, remove_exchange
 from brokers.messages.tap.source import TapSource, TapTarget
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import get_amqp_address
@@ -32,6 +33,7 @@ from dashboard.messages.actions.reveal import authorize_reveal
 
 DEFAULT_DURATION_S: Final = 900
 MAX_DURATION_S: Final = 3600
+_CLEANUP_S: Final = 15
 _ACCESS_INTERVAL_S: Final = 0.5
 
 logger = logging.getLogger(__name__)
@@ -132,13 +134,13 @@ class TapSession:
             intent={"kind": target.kind},
         ) as done:
             try:
-                slot = acquire_slot(self.request.broker)
+                self.tap = self._prepare_tap()
+                slot = acquire_slot(self.request.broker, target.vhost, self.tap.source.tap_name)
                 try:
-                    self.tap = self._prepare_tap()
                     with self.tap:
                         self._supervise(slot)
                 finally:
-                    slot.release()
+                    self._clean_up(self.tap, slot)
             except (TapError, BrokerError) as error:
                 if self.has_started:
                     done.add_details(received=self.buffer.received)
@@ -158,6 +160,19 @@ class TapSession:
             authorize_reveal(self._actor, broker, target.vhost, target.name, self.request.reveal, scope="live tap")
             self._is_revealed = True
         return tap
+
+    def _clean_up(self, tap: Tap, slot: Lease) -> None:
+        """If this fails, the slot's lease expires and a worker keeps trying."""
+        name = tap.source.tap_name
+        retry_s = _CLEANUP_S if tap.source.is_cluster and tap.is_bound else 0
+        vhost = self.request.target.vhost
+        if not tap.may_have_exchange or remove_exchange(self.request.broker, vhost, name, retry_s=retry_s):
+            release_slot(slot)
+        elif retry_s:
+            raise TapError(
+                "The tap was interrupted, and Warren is still trying to remove it. If its node is down, publishers "
+                f"may be getting nacks. To end those now, delete the exchange {name} through another node."
+            )
 
     def _supervise(self, slot: Lease) -> None:
         renewed_at = 0.0

@@ -28,7 +28,7 @@ def declare_orders(channel, **arguments):
 
 
 def set_policy(broker, vhost, definition, *, name="all", pattern=".*", priority=5):
-    policy = {"pattern": pattern, "priority": priority, "apply-to": "queues", "definition": definition}
+    policy = {"pattern": pattern, "priority": priority, "apply-to": "all", "definition": definition}
     broker.api("PUT", f"policies/{vhost}/{name}", policy)
 
 
@@ -39,7 +39,12 @@ def list_tap_queues(broker, vhost):
 
 def list_tap_bindings(broker, vhost):
     bindings = [one for one in broker.api("GET", f"bindings/{vhost}") if one["destination"].startswith("warren.tap.")]
-    return sorted((one["source"], one["routing_key"]) for one in bindings if one["source"])
+    return sorted((one["source"], one["routing_key"]) for one in bindings if one["destination_type"] == "exchange")
+
+
+def list_leftovers(broker, vhost):
+    paths = (f"{kind}/{vhost}?disable_stats=true" for kind in ("queues", "exchanges", "bindings"))
+    return [row for path in paths for row in broker.api("GET", path) if "warren.tap." in str(row)]
 
 
 def publish(channel, exchange, key, body=b"", headers=None):

@@ -13,11 +13,13 @@ import pytest
 from brokers.content.models import DecodingRule, MaskingRule
 from brokers.messages.tap import consumer, running
 from brokers.messages.tap.slots import MAX_TAPS
+from brokers.rabbitmq.definitions.document import read_definitions
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import AuditEntry, Grant
 from dashboard.accounts.rights import Role, load_rights
 from tests.messages.tap.support import (
     declare_orders,
+    list_leftovers,
     list_tap_bindings,
     list_tap_queues,
     publish,
@@ -58,7 +60,7 @@ def test_tap_gets_copies_is_audited_and_leaves_nothing(broker, here, vhost, chan
         assert read_bodies(session, 1) == [b"1"]
     method, _, body = channel.basic_get("work")
     assert (body, method.redelivered) == (b"1", False)
-    assert not list_tap_queues(broker, vhost)
+    assert not list_leftovers(broker, vhost)
     entry = AuditEntry.objects.get(action="letters.tap")
     assert (entry.subject, entry.outcome, entry.detail) == ("work", "done", "Received 1 message. Stopped.")
 
@@ -81,7 +83,22 @@ def test_tap_binds_again_to_a_recreated_exchange_and_ends_with_its_queue(broker,
         channel.queue_delete("work")
         assert session.ended.wait(10)
     assert "no queue “work”" in session.end_reason
-    assert not list_tap_queues(broker, vhost)
+    assert not list_leftovers(broker, vhost)
+
+
+def test_deleting_its_exchange_ends_the_tap(broker, here, vhost, channel, monkeypatch):
+    monkeypatch.setattr(running, "_FULL_CHECK_INTERVAL_S", 0.5)
+    with watch(here, vhost) as session:
+        channel.exchange_delete(session.tap.source.tap_name)
+        assert session.ended.wait(10)
+    assert not list_leftovers(broker, vhost)
+
+
+def test_warrens_import_skips_the_tap_in_rabbitmqs_own_export(broker, here, vhost, channel):
+    with watch(here, vhost):
+        exported = broker.api("GET", f"definitions/{vhost}")
+    assert "warren.tap." in str(exported)
+    assert "warren.tap." not in repr(read_definitions(exported, vhost))
 
 
 def test_auto_delete_exchange_disappears_with_its_last_binding(broker, here, vhost, channel):
@@ -106,7 +123,7 @@ def test_stream_is_read_from_its_next_offset(broker, here, vhost, channel):
     with watch(here, vhost, "log") as session:
         publish(channel, "", "log", b"new")
         assert read_bodies(session, 1) == [b"new"]
-        assert not list_tap_queues(broker, vhost)
+        assert not list_leftovers(broker, vhost)
     assert broker.api("GET", f"queues/{vhost}/log")["type"] == "stream"
 
 
@@ -151,7 +168,7 @@ def test_revocation_ends_the_tap_and_withholds_waiting_messages(broker, here, vh
         Grant.objects.update(role=Role.VIEWER)
         assert session.ended.wait(10)
         assert read_bodies(session, 1) == []
-    assert not list_tap_queues(broker, vhost)
+    assert not list_leftovers(broker, vhost)
     with watch(here, vhost, **as_member(user)) as session:
         assert session.end_reason.startswith("Peeking at messages")
 
@@ -172,7 +189,7 @@ def test_heavy_traffic_stops_the_tap(broker, here, vhost, channel, monkeypatch):
         publish(channel, "orders", "order.new", bytes(100_000))
         assert session.ended.wait(10)
     assert session.end_reason.startswith("Traffic exceeded")
-    assert not list_tap_queues(broker, vhost)
+    assert not list_leftovers(broker, vhost)
 
 
 def test_large_messages_are_all_counted_but_not_all_kept(here, vhost, channel):
