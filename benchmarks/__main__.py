@@ -29,6 +29,7 @@ NAMES = (
     "group_page",
     "large_scans",
     "large_topology",
+    "live_tap",
     "live_viewers",
     "load_pace",
     "many_connections",
