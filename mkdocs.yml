@@ -47,6 +47,7 @@ nav:
       - automatic-scans.md
       - replays.md
       - message-storage.md
+      - watch-live.md
       - publishing.md
       - libraries.md
       - decoding.md
