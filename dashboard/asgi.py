@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
+import signal
+import threading
 from importlib import import_module
+from types import FrameType
 from typing import Any
 
 import django
@@ -27,6 +30,7 @@ from dashboard.core.config.keys.processes import KeyReporter  # noqa: E402
 from dashboard.core.config.open_files import raise_open_file_limit  # noqa: E402
 from dashboard.core.request_handler import RequestHandler  # noqa: E402
 from dashboard.install.supervisor.web_liveness import monitor_web_process  # noqa: E402
+from dashboard.messages.actions.tap import stop_all_taps  # noqa: E402
 from dashboard.shell.live.socket import serve_websocket  # noqa: E402
 
 _pages = RequestHandler()
@@ -61,9 +65,27 @@ async def handle_http_request(scope: Any, receive: Any, send: Any) -> None:
     await handle_mcp_request(scope, receive, send)
 
 
+def _stop_taps_on(number: signal.Signals) -> None:
+    """Extend the server's signal handler. ASGI's shutdown event comes too late for a tap to unbind."""
+    loop = asyncio.get_running_loop()
+    shut_down = signal.getsignal(number)
+    if not callable(shut_down):
+        return
+
+    def handle_signal(received: int, frame: FrameType | None) -> None:
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(stop_all_taps)
+        shut_down(received, frame)
+
+    signal.signal(number, handle_signal)
+
+
 async def handle_lifespan(_scope: Any, receive: Any, send: Any) -> None:
     """Report this process's keys and liveness from the server's startup until its shutdown."""
     await receive()
+    if threading.current_thread() is threading.main_thread():
+        _stop_taps_on(signal.SIGTERM)
+        _stop_taps_on(signal.SIGINT)
     reporter = KeyReporter()
     reporter.start()
     monitor = asyncio.create_task(monitor_web_process(_pages), name="liveness")

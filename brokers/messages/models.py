@@ -490,6 +490,7 @@ class TapSlot(models.Model):
     number = models.PositiveSmallIntegerField()
     vhost = models.TextField(default="")
     exchange = models.TextField(default="")
+    ended_ms = models.BigIntegerField(default=0)
     claim = models.CharField(max_length=16, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 

@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.collect.stored_capabilities import load_capabilities
+from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.prometheus import Prometheus
 from brokers.registry.connections import get_http_clients
@@ -97,7 +98,7 @@ def count_drops(
     return interval
 
 
-def attribute_drops(total: float, exchanges: Mapping[int, Traffic]) -> dict[int, float]:
+def attribute_drops(total: float, exchanges: Mapping[int, Traffic], *, is_tapped: bool = False) -> dict[int, float]:
     """Divide a vhost's unroutable messages among its exchanges. Messages of uncertain origin are left out."""
     found = {}
     for slot, (published, routed, counted) in exchanges.items():
@@ -112,7 +113,9 @@ def attribute_drops(total: float, exchanges: Mapping[int, Traffic]) -> dict[int,
     possible = {slot: one for slot, one in exchanges.items() if one.published >= (1 - _SKEW) * rest}
     matching = [slot for slot, one in possible.items() if abs(one.published - one.routed - rest) <= _SKEW * rest]
     uneven = [slot for slot, one in possible.items() if slot in found or one.routed % one.published > 0]
-    if len(suspects := matching or uneven or list(possible)) == 1:
+    # A live tap's copies count as routed, so the real source could look even.
+    likely = [] if is_tapped else matching or uneven
+    if len(suspects := likely or list(possible)) == 1:
         found[suspects[0]] = found.get(suspects[0], 0) + rest
     return found
 
@@ -157,9 +160,13 @@ def _add_vhost_drops(
         traffic[one.vhost][one.slot] = Traffic(
             float(published[row]), float(routed[row]), counted.get((one.vhost, one.name), 0)
         )
+    tapped = list_tapped_vhosts(snapshot.broker_id, interval.start_ms - _FIRST_MS)
     for row in rows:
-        own = traffic[vhosts.objects[row].name]
-        for slot, messages in attribute_drops(float(dropped[row] + returned[row]), own).items():
+        vhost = vhosts.objects[row].name
+        own = traffic[vhost]
+        for slot, messages in attribute_drops(
+            float(dropped[row] + returned[row]), own, is_tapped=vhost in tapped
+        ).items():
             interval.drops[slot] = Drops(messages, own[slot].published, bool(dropped[row] < messages / 2))
 
 

@@ -13,6 +13,7 @@ from brokers.messages.errors import TapError
 from brokers.messages.tap import queue
 from brokers.messages.tap.bindings import BindingCopy
 from brokers.messages.tap.buffer import TapBuffer, TokenBucket
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.json_fields import table_from_json
@@ -22,13 +23,15 @@ from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
 MAX_RATE: Final = 15_000
 MAX_BYTE_RATE: Final = 20 << 20
 _BURST_S: Final = 3
-_STREAM_PREFETCH: Final = 200
+_STREAM_PREFETCH: Final = 1000
+_MAX_FULL_WINDOWS: Final = 12
 # Automatic acks cost the broker much less, but it then holds up to 200 unsent messages outside the queue's limits.
 _LARGEST_AUTO_ACKED: Final = 80_000
 _UNACKED_BYTES: Final = 16 << 20
 _BACKLOG_INTERVAL_S: Final = 0.25
 # A message that was routed to a deleted queue is nacked, so those in flight get time to arrive.
 _SETTLE_S: Final = 0.25
+_TOO_FAST: Final = "Messages arrived faster than Warren could read them."
 _TAG: Final = TAP_CONSUMER_TAG.encode()
 
 
@@ -46,6 +49,8 @@ class TapConsumer:
         self._byte_rate = TokenBucket(MAX_BYTE_RATE, MAX_BYTE_RATE * _BURST_S)
         # 0 means automatic acks.
         self._prefetch = _STREAM_PREFETCH if is_stream else 0
+        self._unacked_tag = 0
+        self._full_windows = 0
         self._recent_count = 0
         self._recent_bytes = 0
         self._counted_at = clock.monotonic()
@@ -56,23 +61,15 @@ class TapConsumer:
             requests.declare_internal_fanout(self._name, queue.build_exchange_arguments(name))
             requests.bind_queue(self._name, self._name, b"")
         self._channel = connection.channel()
+        self._channel.on_delivery = self._handle_delivery
         self._subscribe()
 
     def receive(self, timeout_s: float = 0) -> None:
-        deliveries = self._channel.deliveries
-        self._connection.process_events(0 if deliveries else timeout_s)
-        if not deliveries:
-            return
-        size = sum(delivery.size for delivery in deliveries)
-        self._recent_count += len(deliveries)
-        self._recent_bytes += size
-        self._rate.spend(len(deliveries))
-        self._byte_rate.spend(size)
-        self._buffer.extend(deliveries)
-        if self._prefetch and self._channel.error is None:
-            self._channel.ack(deliveries[-1].tag, multiple=True)
-        deliveries.clear()
-        self._connection.flush()
+        self._connection.process_events(0 if self._unacked_tag else timeout_s)
+        if self._unacked_tag and self._channel.error is None:
+            self._channel.ack(self._unacked_tag, multiple=True)
+            self._unacked_tag = 0
+            self._connection.flush()
 
     def check(self) -> None:
         """Raise TapError if the consumer has ended, or the traffic is too heavy."""
@@ -80,10 +77,8 @@ class TapConsumer:
             raise self._channel.error
         if self._channel.cancelled:
             raise TapError("RabbitMQ canceled the tap’s consumer, because its queue was deleted or is unavailable.")
-        if self._rate.spend() < 0 or self._byte_rate.spend() < 0:
-            raise TapError(f"Traffic exceeded a tap’s limit of {MAX_RATE:,} messages or {MAX_BYTE_RATE >> 20} MiB/s.")
-        if self._recent_count and not self._is_stream and clock.monotonic() - self._counted_at > _BACKLOG_INTERVAL_S:
-            self._check_backlog()
+        if self._recent_count and clock.monotonic() - self._counted_at > _BACKLOG_INTERVAL_S:
+            self._check_traffic()
 
     def unbind_all_except(self, wanted: Collection[BindingCopy]) -> None:
         for copy in self.bound.difference(wanted):
@@ -120,14 +115,36 @@ class TapConsumer:
         self._channel.set_prefetch(self._prefetch)
         self._channel.consume(self._name, offset, auto_ack=not self._prefetch, tag=_TAG)
 
-    def _check_backlog(self) -> None:
+    def _handle_delivery(self, delivery: Delivery) -> None:
+        self._recent_count += 1
+        self._recent_bytes += delivery.size
+        self._buffer.extend((delivery,))
+        if self._prefetch:
+            self._unacked_tag = delivery.tag
+
+    def _check_traffic(self) -> None:
+        if self._rate.spend(self._recent_count) < 0 or self._byte_rate.spend(self._recent_bytes) < 0:
+            raise TapError(f"Traffic exceeded a tap’s limit of {MAX_RATE:,} messages or {MAX_BYTE_RATE >> 20} MiB/s.")
         average_size = max(1, self._recent_bytes // self._recent_count)
         self._recent_count = 0
         self._recent_bytes = 0
         self._counted_at = clock.monotonic()
+        if self._is_stream:
+            self._check_stream_lag()
+        else:
+            self._check_backlog(average_size)
+
+    def _check_stream_lag(self) -> None:
+        """AMQP reports no lag. A reader is behind if each round trip keeps filling its prefetch window."""
+        self._channel.set_prefetch(self._prefetch)
+        self._full_windows = self._full_windows + 1 if self._recent_count >= self._prefetch / 2 else 0
+        if self._full_windows > _MAX_FULL_WINDOWS:
+            raise TapError(_TOO_FAST)
+
+    def _check_backlog(self, average_size: int) -> None:
         ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._name)
         if ready > queue.MAX_LENGTH // 4 or ready * average_size > queue.MAX_BYTES // 2:
-            raise TapError("Messages arrived faster than Warren could read them.")
+            raise TapError(_TOO_FAST)
         prefetch = max(1, _UNACKED_BYTES // average_size) if average_size > _LARGEST_AUTO_ACKED else 0
         if not self._prefetch / 2 <= prefetch <= self._prefetch * 2:
             self._channel.cancel_consumer(_TAG)

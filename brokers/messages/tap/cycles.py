@@ -19,16 +19,17 @@ from brokers.topology.reading import Topology, get_recent_topology
 _MANY_QUEUES: Final = 500
 
 
-def fetch_cycle_bindings(broker: Broker, vhost: str) -> frozenset[tuple[str, str]]:
-    """Return (exchange, binding key) pairs. Raises BrokerError."""
+def has_at_least_once_queues(broker: Broker, vhost: str) -> bool:
+    """Raises BrokerError."""
     snapshot = get_latest_snapshot(broker.pk)
     queues = [one for one in snapshot.table(Kind.QUEUE).objects if one.vhost == vhost] if snapshot else []
-    if len(queues) > _MANY_QUEUES and not any(b"at-least-once" in queue.detail for queue in queues):
-        return frozenset()
-    return find_cycle_bindings(get_recent_topology(broker, vhost, unattended=True))
+    if len(queues) > _MANY_QUEUES:
+        return any(b"at-least-once" in queue.detail for queue in queues)
+    return any(queue.keeps for queue in get_recent_topology(broker, vhost).dead_letter_settings_by_queue.values())
 
 
 def find_cycle_bindings(topology: Topology) -> frozenset[tuple[str, str]]:
+    """Return (exchange, binding key) pairs."""
     budget = StepBudget()
     routes = DeadLetterRouter(topology.dead_letter_settings_by_queue.values(), topology.router, budget)
     found: set[tuple[str, str]] = set()

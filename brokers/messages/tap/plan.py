@@ -46,6 +46,9 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
         yield "Messages sent straight to the queue: through the default exchange, by a shovel or by a replay."
     else:
         yield "Messages that match no binding. They are still returned, dropped or sent to the alternate exchange."
+    if source.interrupted:
+        names = escape_bidi_controls(join_names(sorted(source.interrupted)))
+        yield f"Several seconds of messages through {names}, after the exchange or the tap’s binding was deleted."
     if source.policy_warning:
         yield source.policy_warning
 
@@ -53,13 +56,14 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
 def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
         f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s (15 s "
-        "if Warren hangs). Until then, its messages can be lost instead of returned or sent to an alternate exchange."
+        "if Warren hangs). Until then, its messages can be lost instead of returned or sent to an alternate exchange, "
+        "and its exchange counts as in use."
     )
     yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
     if source.is_cluster:
         yield (
-            "If the tap’s node fails, publishers get such nacks, or wait for confirms, until Warren has removed the "
-            "tap. For that, Warren must be able to reach another node."
+            "If the tap’s node fails, every tapped message can be nacked or stay unconfirmed until Warren has removed "
+            "the tap through another node."
         )
     yield "RabbitMQ may refuse to import definitions that it exported during a tap. Warren’s import accepts them."
     yield "The copies can slow a busy broker. The tap also uses a connection, an exchange and a queue."

@@ -43,7 +43,7 @@ class Tap:
         self._stopping = stopping
         self._errors: list[Exception] = []
         # Replaced after each check. None until the first.
-        self._wanted: list[BindingCopy] | None = None
+        self._wanted: set[BindingCopy] | None = None
         self._checked_at = 0.0
 
     def __enter__(self) -> Tap:
@@ -96,13 +96,14 @@ class Tap:
                 applied = wanted
                 self._apply_bindings(consumer, wanted)
 
-    def _apply_bindings(self, consumer: TapConsumer, wanted: list[BindingCopy]) -> None:
+    def _apply_bindings(self, consumer: TapConsumer, wanted: set[BindingCopy]) -> None:
         consumer.unbind_all_except(wanted)
-        for copy in set(wanted) - consumer.bound - consumer.forbidden:
+        for copy in wanted - consumer.bound - consumer.forbidden:
             if wanted is not self._wanted or self._stopping.is_set():
                 return
             consumer.bind(copy)
             consumer.receive()
+            consumer.check()
         self.plan = build_plan(self.source, consumer.forbidden)
         if not self.is_bound and not self.plan.can_start:
             raise TapError(self.plan.refusal)
@@ -110,21 +111,32 @@ class Tap:
 
     def _follow_bindings(self, consumer: TapConsumer) -> None:
         source = self.source
-        full_check_at = clock.monotonic()
+        full_check_at = 0.0
         while not self._stopping.is_set():
-            bound = consumer.bound
-            vanished: set[BindingCopy] = set()
-            if clock.monotonic() >= full_check_at:
-                full_check_at = clock.monotonic() + _FULL_CHECK_INTERVAL_S
-                source.fetch_target()
-                source.check_policies()
-                # An exchange can be deleted and declared again between two checks.
-                existing = source.list_tap_bindings()
-                vanished = {copy for copy in bound if (copy.exchange, copy.key) not in existing}
+            verified = set(self._wanted or ())
+            is_full_check = clock.monotonic() >= full_check_at
+            vanished = self._run_full_check(consumer.bound) if is_full_check else set()
             source.refresh_selection()
-            if set(source.selection.copies) - bound - consumer.forbidden:
-                # Never bind on the strength of a cached exchange type.
-                source.refresh_selection(reload_exchanges=True)
-            self._checked_at = clock.monotonic()
-            self._wanted = [copy for copy in source.selection.copies if copy not in vanished]
+            selected = set(source.selection.copies)
+            source.interrupted |= {copy.exchange for copy in vanished & selected}
+            # The search for cycles reads the whole topology, so it is too expensive for every check.
+            if selected - verified and (is_full_check or not source.may_have_cycles):
+                if self._wanted is not None:
+                    self._set_wanted(verified & selected)
+                source.verify_selection()
+                verified = selected = set(source.selection.copies)
+            self._set_wanted((verified & selected) - vanished)
+            if is_full_check:
+                full_check_at = clock.monotonic() + _FULL_CHECK_INTERVAL_S
             self._stopping.wait(source.check_interval_s)
+
+    def _run_full_check(self, bound: frozenset[BindingCopy]) -> set[BindingCopy]:
+        """Return the copies that are gone, as after an exchange was deleted and declared again between two checks."""
+        self.source.fetch_target()
+        self.source.check_policies()
+        existing = self.source.list_tap_bindings()
+        return {copy for copy in bound if (copy.exchange, copy.key) not in existing}
+
+    def _set_wanted(self, copies: set[BindingCopy]) -> None:
+        self._checked_at = clock.monotonic()
+        self._wanted = copies

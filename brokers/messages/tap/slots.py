@@ -20,7 +20,7 @@ from brokers.messages.models import TapSlot
 from brokers.messages.tap.due_check import LEASE_MS, get_abandoned_slots
 from brokers.messages.tap.source import get_vhost_api
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.errors import BrokerError, NotFoundError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.rabbitmq.management import build_api_url
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME
 from brokers.registry.connections import POLL_LIMITS, get_amqp_address, get_management_user_client
@@ -43,16 +43,26 @@ def acquire_slot(broker: Broker, vhost: str, exchange: str) -> Lease:
 
 
 def release_slot(slot: Lease) -> None:
-    slot.release(vhost="", exchange="")
+    slot.release(exchange="", ended_ms=clock.now_ms())
+
+
+def list_tapped_vhosts(broker_id: int, since_ms: int) -> set[str]:
+    """Return the vhosts that have a tap, or had one after a time."""
+    slots = TapSlot.objects.filter(Q(claimed_until_ms__gt=since_ms) | Q(ended_ms__gt=since_ms), broker_id=broker_id)
+    return set(slots.values_list("vhost", flat=True))
 
 
 def remove_exchange(broker: Broker, vhost: str, exchange: str, *, retry_s: float = 0) -> bool:
-    """Delete a tap's exchange through any reachable node, and return whether it is gone."""
+    """Delete a tap's exchange through any reachable node, and return False to be called again later."""
     deadline = clock.monotonic() + retry_s
     while True:
         try:
             _delete_exchange(broker, vhost, exchange)
         except NotFoundError:
+            return True
+        except (ForbiddenError, NoVhostPermissionsError) as error:
+            # Retrying would block the slot forever. Unless its node is down, the exchange went with its queue.
+            logger.warning("Could not check that %s is gone from %s: %s", exchange, broker.name, error.detail)
             return True
         except BrokerError as error:
             if clock.monotonic() >= deadline:

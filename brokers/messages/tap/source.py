@@ -10,7 +10,7 @@ from typing import Final, Literal
 from brokers.messages.errors import TapError
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.tap.bindings import BindingSelection, is_application_binding, select_bindings
-from brokers.messages.tap.cycles import fetch_cycle_bindings
+from brokers.messages.tap.cycles import find_cycle_bindings, has_at_least_once_queues
 from brokers.messages.tap.queue import check_policies
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management import Management
@@ -20,6 +20,7 @@ from brokers.rabbitmq.structs import Binding, Exchange, Queue
 from brokers.rabbitmq.vhost_policies import VhostPolicies
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
+from brokers.topology.reading import fetch_topology, get_recent_topology
 
 MAX_LISTED_BINDINGS: Final = 2000
 _SHORTEST_INTERVAL_S: Final = 0.5
@@ -49,6 +50,10 @@ class TapSource:
         self.check_interval_s = _SHORTEST_INTERVAL_S
         self.policy_warning = ""
         self.router = Router((), (), ())
+        self.may_have_cycles = False
+        # The exchanges that lost a binding to the tap, which then missed messages.
+        self.interrupted: frozenset[str] = frozenset()
+        self._broker = broker
         self._api = get_vhost_api(broker, target.vhost)
         self._exchanges: dict[str, Exchange | None] = {}
         self._bindings: dict[str, list[Binding]] = {}
@@ -65,7 +70,9 @@ class TapSource:
             # If the tap's node fails, the management API must still work, to remove the tap.
             self.node = max((node for node in nodes if node != overview.node), default=None)
             self.check_policies()
-            self._cycles = fetch_cycle_bindings(broker, target.vhost)
+            self.may_have_cycles = has_at_least_once_queues(broker, target.vhost)
+            if self.may_have_cycles:
+                self._cycles = find_cycle_bindings(get_recent_topology(broker, target.vhost))
             self.refresh_selection()
 
     def fetch_target(self) -> Queue | Exchange:
@@ -76,10 +83,15 @@ class TapSource:
         policies = VhostPolicies.fetch(self._api, self.target.vhost, self._version)
         self.policy_warning = check_policies(policies, self.target.vhost, self.tap_name)
 
-    def refresh_selection(self, *, reload_exchanges: bool = False) -> None:
+    def verify_selection(self) -> None:
+        """Select the bindings without any cached data. Call this before copying a new one."""
+        self._exchanges = {}
+        if self.may_have_cycles:
+            self._cycles = find_cycle_bindings(fetch_topology(self._broker, self.target.vhost))
+        self.refresh_selection()
+
+    def refresh_selection(self) -> None:
         target = self.target
-        if reload_exchanges:
-            self._exchanges = {}
         self._bindings = {}
         if target.kind == "queue":
             bindings = self._remember("", self._api.list_queue_bindings(target.vhost, target.name))

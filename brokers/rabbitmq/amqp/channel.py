@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from itertools import takewhile
 
@@ -86,6 +86,8 @@ class Channel:
         self.connection = connection
         self.number = number
         self.deliveries: deque[Delivery] = deque()
+        # Set this to handle deliveries as they arrive, even while a call waits for its reply.
+        self.on_delivery: Callable[[Delivery], None] | None = None
         self.returned: deque[ReturnedMessage] = deque()
         self.confirms: deque[Confirm] = deque()
         self.cancelled = False
@@ -330,7 +332,8 @@ class Channel:
         if isinstance(content, ReturnedMessage):
             self.returned.append(content)
             return
-        self.deliveries.append(content)
+        handle = self.on_delivery or self.deliveries.append
+        handle(content)
         self.received += 1
         if self._got:
             self._got = False

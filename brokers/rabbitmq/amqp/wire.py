@@ -7,7 +7,6 @@ import socket
 import ssl
 import struct
 from collections.abc import Iterable
-from itertools import count
 from typing import Protocol
 
 from brokers import clock
@@ -30,7 +29,7 @@ _HEADER_MAX = 16 << 20
 _KINDS = frozenset({f.METHOD, f.HEADER, f.BODY, f.HEARTBEAT})
 _READ = 1 << 18
 # Without a prefetch limit, a fast broker could otherwise keep one call reading forever.
-_MOST_READS = 64
+_MOST_READ = 4 << 20
 
 
 class FrameReceiver(Protocol):
@@ -141,7 +140,8 @@ class FrameTransport:
 
     def _read_available(self) -> None:
         """Read and dispatch the data that is available without blocking."""
-        for reads in count(1):
+        total = 0
+        while True:
             try:
                 data = self._socket.recv(_READ)
             except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -154,8 +154,9 @@ class FrameTransport:
                 return
             self._heard_at = clock.monotonic()
             self._dispatch_frames(self._in + data if self._in else data)
-            is_done = len(data) < _READ or reads >= _MOST_READS
-            if is_done and not (isinstance(self._socket, ssl.SSLSocket) and self._socket.pending()):
+            total += len(data)
+            # TLS returns one record at a time, so a short read doesn't mean that the socket is empty.
+            if total >= _MOST_READ or (len(data) < _READ and not isinstance(self._socket, ssl.SSLSocket)):
                 return
 
     def _dispatch_frames(self, data: bytes) -> None:

@@ -75,12 +75,17 @@ def _print_changes(before: Json, status: Json) -> None:
 
 @contextmanager
 def _interrupt_on_termination() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that `timeout` and `docker stop` let the tap unbind first."""
+    """Treat `timeout`, `docker stop` and a closed terminal like Ctrl-C, so that the tap unbinds first."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # Windows has no SIGHUP, and nohup ignores it.
+    names = {"SIGTERM", "SIGHUP"}
+    fatal = [one for one in signal.Signals if one.name in names and signal.getsignal(one) == signal.SIG_DFL]
+    for number in fatal:
+        signal.signal(number, signal.default_int_handler)
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, previous)
+        for number in fatal:
+            signal.signal(number, signal.SIG_DFL)

@@ -37,6 +37,7 @@ _CLEANUP_S: Final = 15
 _ACCESS_INTERVAL_S: Final = 0.5
 
 logger = logging.getLogger(__name__)
+_running: set[TapSession] = set()
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,13 @@ def preview_tap(rights: Rights, broker: Broker, target: TapTarget) -> TapPlan:
             return build_plan(TapSource(broker, target))
     except TapError as error:
         return TapPlan(can_start=False, summary=error.detail)
+
+
+def stop_all_taps() -> None:
+    """Stop this process's taps, because it is about to exit."""
+    for session in _running.copy():
+        session.error = TapError("Warren is shutting down.")
+        session.stop(str(session.error))
 
 
 class TapSession:
@@ -85,6 +93,7 @@ class TapSession:
         return self.tap is not None and self.tap.is_bound
 
     def start(self) -> None:
+        _running.add(self)
         threading.Thread(target=self._run, name="tap session", daemon=True).start()
 
     def stop(self, reason: str = "Stopped.") -> None:
@@ -118,6 +127,7 @@ class TapSession:
             self.error = error
             self.end_reason = "The tap failed. See Warren’s log for details."
         finally:
+            _running.discard(self)
             self.ended.set()
             connections.close_all()
 

@@ -130,22 +130,30 @@ def iter_event_batches(
     """
     feed = TapFeed(session)
     status_at = 0.0
+    position = 0
     session.start()
     try:
         while True:
             status = feed.get_status()
             remaining = None if count is None else count - status.shown
-            if status.state == "ended" and (remaining == 0 or not status.waiting):
-                yield [{"status": msgspec.to_builtins(status)}]
-                return
             if remaining == 0:
                 session.stop("Reached the message count.")
+                session.ended.wait()
+                # Nobody asked for the later messages.
+                missed = position - status.shown - status.not_matching
+                status = replace(feed.get_status(), received=position, missed=missed, waiting=0)
+            if status.state == "ended" and not status.waiting:
+                yield [{"status": msgspec.to_builtins(status)}]
+                return
             events = []
             if status.state == "running" and clock.monotonic() >= status_at:
                 status_at = clock.monotonic() + _STATUS_INTERVAL_S
                 events.append({"status": msgspec.to_builtins(status)})
-            yield events + [{"message": serialize_message(*found)} for found in feed.read(query, remaining)]
-            clock.sleep(pause_s if len(session.buffer) and remaining != 0 else _IDLE_S)
+            for message, content in feed.read(query, remaining):
+                position = message.number
+                events.append({"message": serialize_message(message, content)})
+            yield events
+            clock.sleep(pause_s if len(session.buffer) else _IDLE_S)
     finally:
         session.stop()
         session.ended.wait()

@@ -25,6 +25,7 @@ _ROWS_PER_SECOND: Final = 20
 # A large message counts as several rows.
 _BYTES_PER_ROW: Final = 50_000
 _MAX_EXPORTED_BYTES: Final = 1 << 20
+_SEARCH_S: Final = 0.1
 _RATE_INTERVAL_S: Final = 2.0
 
 
@@ -36,6 +37,7 @@ class TapViewer:
         # The page's messages with their sizes, so that a new search also applies to them.
         self._listed: deque[tuple[TappedMessage, int]] = deque()
         self._search = ""
+        self._unsearched: list[TappedMessage] = []
         self._rate = ""
         self._rate_due_at = 0.0
 
@@ -43,10 +45,11 @@ class TapViewer:
         """Return the fields of a `tap` frame. See docs/architecture.md."""
         session = self._session
         update: dict[str, Any] = {}
-        if search != self._search and session.has_access():
+        if search != self._search:
             self._search = search
-            reader = session.load_reader()
-            update["matching"] = [one.number for one, _ in self._listed if self._feed.matches(reader, one, search)]
+            self._unsearched = [message for message, _ in self._listed]
+        update["matches"] = self._search_listed_messages()
+        update["searching"] = bool(self._unsearched)
         update["messages"] = [] if is_paused else self._render_new_messages()
         if session.has_started and not session.ended.is_set() and clock.monotonic() >= self._rate_due_at:
             self._rate_due_at = clock.monotonic() + _RATE_INTERVAL_S
@@ -58,6 +61,19 @@ class TapViewer:
             "rate": self._rate,
         }
 
+    def _search_listed_messages(self) -> dict[int, bool]:
+        """Search for a short time, newest first."""
+        if not self._unsearched or not self._session.has_access():
+            self._unsearched = []
+            return {}
+        reader = self._session.load_reader()
+        deadline = clock.monotonic() + _SEARCH_S
+        matches = {}
+        while self._unsearched and clock.monotonic() < deadline:
+            message = self._unsearched.pop()
+            matches[message.number] = self._feed.matches(reader, message, self._search)
+        return matches
+
     def _render_new_messages(self) -> list[dict[str, Any]]:
         allowed = max(0, int(self._rows.spend()))
         rendered = []
@@ -65,7 +81,7 @@ class TapViewer:
             self._session.buffer.keep_newest(max(1, allowed))
         for message, content in self._feed.read(self._search, allowed):
             parts = _render_message(message, content)
-            size = max(message.delivery.size, sum(map(len, parts.values())))
+            size = max(message.delivery.size, len(content.body.data), sum(map(len, parts.values())))
             self._rows.spend(max(1, size / _BYTES_PER_ROW))
             self._listed.append((message, size))
             rendered.append({"number": message.number, **parts})

@@ -31,7 +31,11 @@ from dashboard.operations.actions.operations import (
 )
 from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
 from dashboard.operations.actions.steps import StepRunner
-from dashboard.operations.queries.effects import describe_collected_messages, describe_whether_undo_is_possible
+from dashboard.operations.queries.effects import (
+    describe_collected_messages,
+    describe_running_taps,
+    describe_whether_undo_is_possible,
+)
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import SideEffects, find_side_effects
@@ -93,6 +97,7 @@ def run_bulk_operation(
         losses = tuple(loss for _, _, own in counted for loss in own)
         vhosts = {steps[0].values["vhost"] for _, steps, _ in counted}
         collected = (note for broker, steps, _ in counted for note in describe_collected_messages(broker, steps))
+        taps = {note for broker, steps, _ in counted for note in describe_running_taps(broker, steps)}
         preview = Preview(
             DestructiveAction.BULK_OPERATION,
             tuple({broker.pk: broker for broker, _, _ in counted}.values()),
@@ -100,7 +105,7 @@ def run_bulk_operation(
             title=selection.title,
             losses=losses,
             typed=str(len(selection.keys)) if operation.loses_messages or losses else "",
-            notes=(*selection.notes, *effects.describe_deletions(), *collected),
+            notes=(*selection.notes, *effects.describe_deletions(), *collected, *taps),
             undo=describe_whether_undo_is_possible(operation) + effects.describe_unrestorable_objects(),
             always=True,
             vhost=vhosts.pop() if len(vhosts) == 1 else "",

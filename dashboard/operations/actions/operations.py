@@ -29,6 +29,7 @@ from dashboard.operations.queries.effects import (
     describe_collected_messages,
     describe_deletion_side_effects,
     describe_policy_caveats,
+    describe_running_taps,
     describe_whether_undo_is_possible,
 )
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
@@ -203,6 +204,7 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
     notes += tuple(describe_collected_messages(counter.broker, [step]))
+    notes += tuple(describe_running_taps(counter.broker, [step]))
     counted = replace(
         _build_preview_without_counts(counter.broker, step, change),
         losses=count_messages_lost_by_steps(counter, [step]),

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from brokers import clock
 from brokers.auto_scans.collected import load_collected_counts
+from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
@@ -35,6 +37,17 @@ def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterat
         yield (
             f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it collected from "
             f"{format_name_list(sorted(kept))}. Delete collected messages under Dead letters."
+        )
+
+
+def describe_running_taps(broker: Broker, steps: Sequence[Step]) -> Iterator[str]:
+    """Yield a warning if the steps remove bindings that a live tap may have copied."""
+    unbinding = {"queue.delete", "exchange.delete", "binding.delete"}
+    vhosts = {step.values["vhost"] for step in steps if step.operation in unbinding}
+    if vhosts and vhosts & list_tapped_vhosts(broker.pk, clock.now_ms()):
+        yield (
+            "Someone is watching messages live in this vhost (see the audit log). Until the tap follows this change, "
+            "unroutable messages can be lost instead of returned or sent to an alternate exchange."
         )
 
 

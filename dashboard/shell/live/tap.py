@@ -26,6 +26,8 @@ T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 _FRAME_INTERVAL_S = 0.1
+# After this time, a forgotten page no longer holds messages in the server's memory.
+_KEPT_S = 3600
 # All taps share one thread, so that they can't delay other live updates.
 _pool = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tap viewer")
 
@@ -78,7 +80,12 @@ class SocketTap:
             if self._is_stopped:
                 self._session.stop()
             self._session.start()
-            await self._send_updates(TapViewer(self._session), header)
+            async with asyncio.timeout(_KEPT_S):
+                await self._send_updates(TapViewer(self._session), header)
+        except TimeoutError:
+            await self._end_session("Stopped.")
+            self._session = None
+            await self._send(header | {"error": "Warren no longer has this tap’s messages."})
         except Http404 as error:
             await self._send(header | {"error": str(error)})
         except Exception:

@@ -90,19 +90,19 @@ class TapPage {
       return;
     }
     const { status } = frame;
-    this.#status = status;
+    this.#status = { ...status, searching: frame.searching };
     this.#list.apply(frame);
     if (status.failed) showError(status.end_reason);
     showCoverage(status);
     setText(find("footer"), `Stops in ${duration(frame.seconds_left)}. ${frame.rate}`);
     this.#render();
-    if (status.state !== "ended" || (status.waiting && !this.#isPaused)) this.#read();
+    if (status.state !== "ended" || frame.searching || (status.waiting && !this.#isPaused)) this.#read();
   }
 
   #fail(reason) {
     const { state, missed = 0, waiting = 0 } = this.#status;
     if (state !== "ended") showError(reason);
-    this.#status = { ...this.#status, state: "ended", missed: missed + waiting, waiting: 0 };
+    this.#status = { ...this.#status, state: "ended", missed: missed + waiting, waiting: 0, searching: false };
     // The server does the searching.
     this.#search.disabled = true;
     this.#render();
@@ -111,6 +111,7 @@ class TapPage {
   #describeState() {
     const { state, failed, end_reason: reason } = this.#status;
     if (state === "starting") return "Starting…";
+    if (this.#status.searching) return "Searching…";
     if (state === "running") return this.#isPaused ? "Paused" : "Watching";
     return failed || !reason ? "Stopped" : reason.replace(/\.$/, "");
   }
@@ -125,7 +126,7 @@ class TapPage {
     find("viewer").hidden = hasEnded && !received && !find("error").hidden;
     find("stop").hidden = hasEnded;
     find("pause").hidden = hasEnded && !(waiting && this.#isPaused);
-    find("export").disabled = isEmpty;
+    find("export").disabled = isEmpty || this.#status.searching;
     find("list").hidden = isEmpty;
     find("empty").hidden = !isEmpty;
     find("footer").hidden = state !== "running";

@@ -27,12 +27,9 @@ export class TapList {
     return [...this.#messages.values()].filter(({ row }) => !row.hidden);
   }
 
-  apply({ messages, matching, oldest }) {
-    if (matching) {
-      const numbers = new Set(matching);
-      for (const { number, row } of this.#messages.values()) row.hidden = !numbers.has(number);
-      if (!numbers.has(this.#opened?.number)) this.#open(null);
-    }
+  apply({ messages, matches, oldest }) {
+    for (const { number, row } of this.#messages.values()) if (number in matches) row.hidden = !matches[number];
+    if (Object.keys(matches).length && !this.visible.includes(this.#opened)) this.#open(null);
     for (const message of messages) {
       this.#rows.insertAdjacentHTML("afterbegin", message.row);
       const row = this.#rows.firstElementChild;

@@ -136,7 +136,7 @@ def test_revoking_the_permission_ends_an_exchange_tap(page, server, any_broker, 
     assert not list_leftovers(any_broker, vhost)
 
 
-def test_web_processes_share_the_limit(make_dashboard, any_broker, vhost, channel):
+def test_web_processes_share_the_limit_and_stop_taps_at_shutdown(make_dashboard, any_broker, vhost, channel):
     first = make_dashboard(brokers=(any_broker.management_url,))
     port = free_port()
     with ExitStack() as stack:
@@ -156,6 +156,8 @@ def test_web_processes_share_the_limit(make_dashboard, any_broker, vhost, channe
         publish(channel, "orders", "order.new", b"for all")
         for events in streams[:3]:
             assert next(event["message"]["body"] for event in events if "message" in event) == "for all"
+        first.stop()
+        assert list(streams[0])[-1]["status"]["end_reason"] == "Warren is shutting down."
 
 
 @pytest.mark.faults

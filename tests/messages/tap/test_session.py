@@ -10,13 +10,18 @@ from dataclasses import replace
 import cbor2
 import pytest
 
+from brokers.clock import now_ms
 from brokers.content.models import DecodingRule, MaskingRule
+from brokers.detection.clients.drop_counts import Traffic, attribute_drops
+from brokers.messages.models import TapSlot
 from brokers.messages.tap import consumer, running
-from brokers.messages.tap.slots import MAX_TAPS
+from brokers.messages.tap.slots import MAX_TAPS, list_tapped_vhosts
 from brokers.rabbitmq.definitions.document import read_definitions
-from dashboard.accounts.audit import ActionSource, Actor
+from brokers.rabbitmq.operations.table import OPERATIONS
+from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Grant
 from dashboard.accounts.rights import Role, load_rights
+from dashboard.operations.actions.operations import preview_operation
 from tests.messages.tap.support import (
     declare_orders,
     list_leftovers,
@@ -99,6 +104,23 @@ def test_warrens_import_skips_the_tap_in_rabbitmqs_own_export(broker, here, vhos
         exported = broker.api("GET", f"definitions/{vhost}")
     assert "warren.tap." in str(exported)
     assert "warren.tap." not in repr(read_definitions(exported, vhost))
+
+
+def test_delete_preview_warns_while_a_tap_runs(here, vhost, channel):
+    def read_notes():
+        values = {"vhost": vhost, "name": "work"}
+        return str(preview_operation(get_command_line_actor(), here, OPERATIONS["queue.delete"], values).notes)
+
+    with watch(here, vhost):
+        assert "watching messages live" in read_notes()
+    assert "watching messages live" not in read_notes()
+    assert list_tapped_vhosts(here.pk, now_ms() - 30_000) == {vhost}
+
+
+def test_copies_do_not_shift_unroutable_messages_to_a_healthy_exchange():
+    tapped = Traffic(published=1000, routed=2 * 500)
+    assert attribute_drops(500, {1: tapped, 2: Traffic(2000, 2600)}, is_tapped=True) == {}
+    assert attribute_drops(500, {1: tapped}, is_tapped=True) == {1: 500}
 
 
 def test_auto_delete_exchange_disappears_with_its_last_binding(broker, here, vhost, channel):
@@ -210,6 +232,8 @@ def test_binding_that_the_broker_refuses_is_reported(broker, vhost, channel):
         with watch(register_test_broker(replace(broker, **user)), vhost) as session:
             assert list_tap_bindings(broker, vhost) == [("orders", "order.*")]
             assert "amq.topic (secret). Warren’s management user has no permission" in session.tap.plan.blind_spots[0]
+            broker.api("DELETE", f"permissions/{vhost}/{name}")
+        assert TapSlot.objects.get().exchange == ""
     finally:
         broker.delete_user(name)
 

@@ -11,8 +11,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from brokers.messages.tap import consumer, slots, source
 from brokers.messages.tap import queue as tap_queue
-from brokers.messages.tap import slots, source
+from brokers.registry.services import BrokerInput, add_broker
 from tests.messages.tap.support import (
     Publisher,
     declare_orders,
@@ -25,6 +26,8 @@ from tests.messages.tap.support import (
     set_policy,
     watch,
 )
+from tests.support.certificates import make_certificate
+from tests.support.dashboard_server import free_port
 from tests.support.local_cluster import LocalCluster
 from tests.support.messages import register_test_broker
 from tests.support.own_broker import run_own_broker, run_production_broker
@@ -159,15 +162,16 @@ def test_federation_does_not_start(node, monkeypatch, is_guarded):
 @pytest.mark.parametrize("is_guarded", [True, False])
 def test_message_that_is_held_in_a_dead_letter_cycle_stays(node, monkeypatch, is_guarded):
     if not is_guarded:
-        monkeypatch.setattr(source, "fetch_cycle_bindings", lambda *_: frozenset())
+        monkeypatch.setattr(source, "find_cycle_bindings", lambda *_: frozenset())
     with open_vhost(node) as (vhost, channel):
         expiring = {"x-queue-type": "quorum", "x-message-ttl": 10}
         declare_orders(channel, **expiring, **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "wait"})
         safely = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
         back = {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "retry"}
         channel.queue_declare("wait", durable=True, arguments=expiring | safely | back)
-        channel.queue_bind("work", "amq.direct", "retry")
         with watch(register_test_broker(node), vhost) as session:
+            channel.queue_bind("work", "amq.direct", "retry")
+            time.sleep(7)  # until the next full check
             publish(channel, "orders", "order.new")
             time.sleep(12)  # two statistics intervals
             held = node.api("GET", f"queues/{vhost}/wait")["messages"]
@@ -187,6 +191,7 @@ def test_removed_binding_is_followed_during_confirmed_publishing(node):
         not_returned = counts["published"] - counts["returned"] - count(channel, "work")
     print(node.version, f"binding removed: {dict(counts)}, {not_returned} not returned within {delay:.2f} s")
     assert not counts["nacked"]
+    assert not_returned < 3000
 
 
 def test_starting_and_stopping_causes_no_nack(node):
@@ -199,6 +204,28 @@ def test_starting_and_stopping_causes_no_nack(node):
                     publisher.wait_for("confirmed", 100)
                 assert session.buffer.received
         assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
+
+
+def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypatch):
+    ca = make_certificate("Test CA", authority=True)
+    pair = make_certificate("rabbit", "127.0.0.1", signed_by=ca)
+    port = free_port()
+    config = [f"listeners.ssl.1 = 127.0.0.1:{port}"]
+    for name, pem in {"cacertfile": ca.cert_pem, "certfile": pair.cert_pem, "keyfile": pair.key_pem}.items():
+        (tmp_path / name).write_text(pem)
+        config.append(f"ssl_options.{name} = {tmp_path / name}")
+    with run_own_broker(VERSIONS[-1], tmp_path / "rabbitmq", config="\n".join(config)) as broker:
+        tls = {"amqp_urls": (f"amqps://127.0.0.1:{port}",), "ca_pem": ca.cert_pem}
+        here = add_broker(BrokerInput(name="tls", **broker.warren_settings, **tls))
+        declare_orders(broker.connect().channel(), **{"x-queue-type": "stream"})
+        with watch(here, "/") as session:
+            with Publisher(broker.amqp, "/") as publisher:
+                publisher.wait_for("confirmed", 8000)
+            wait_until(lambda: session.buffer.received == publisher.counts["published"], 3, "the tap has all")
+        monkeypatch.setattr(consumer, "_STREAM_PREFETCH", 2)
+        with watch(here, "/") as session, Publisher(broker.amqp, "/"):
+            assert session.ended.wait(30)
+        assert session.end_reason.startswith("Messages arrived faster")
 
 
 @contextmanager
@@ -214,7 +241,7 @@ def run_warren(make_dashboard, settings):
 def test_killed_or_frozen_warren_leaves_nothing(node, make_dashboard):
     with open_vhost(node) as (vhost, channel), run_warren(make_dashboard, node.warren_settings) as server:
         declare_orders(channel)
-        for number in (signal.SIGTERM, signal.SIGKILL, signal.SIGKILL, signal.SIGSTOP):
+        for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGKILL, signal.SIGKILL, signal.SIGSTOP):
             with run_tail(server, "shop", vhost, "work") as tail, Publisher(node.amqp, vhost) as publisher:
                 tail.send_signal(number)
                 began = time.monotonic()
@@ -226,7 +253,7 @@ def test_killed_or_frozen_warren_leaves_nothing(node, make_dashboard):
             assert channel.queue_purge("work").method.message_count == counts["published"]
             assert (counts["returned"], count(channel, "dead"), list_tap_bindings(node, vhost)) == (0, 0, [])
             # Only messages that are in flight while RabbitMQ deletes a bound queue can be nacked.
-            assert counts["nacked"] <= (0 if number is signal.SIGTERM else 200)
+            assert counts["nacked"] <= (0 if number in {signal.SIGTERM, signal.SIGHUP} else 200)
 
 
 @pytest.mark.faults
@@ -263,6 +290,7 @@ def test_publishers_recover_from_the_loss_of_the_taps_node(version, also_killed,
         )
         assert count(channel, "work") == publisher.counts["published"]
         assert not list_tap_bindings(first, vhost)
+        assert publisher.counts["nacked"] < (10_000 if also_killed == "nothing" else 60_000)
         cluster.restart(3)
         wait_until(lambda: not list_leftovers(first, vhost), 60, "the tap's queue is gone")
     finally:

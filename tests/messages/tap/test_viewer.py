@@ -46,7 +46,7 @@ def test_search_applies_before_sampling_and_to_listed_messages(session):
     deliver(session, [b'{"order": 7}', b'{"order": 8}'])
     viewer.build_update("", is_paused=False)
     deliver(session, [b'{"order": %d}' % number for number in range(200)])
-    assert viewer.build_update("order:7", is_paused=True)["matching"] == [1]
+    assert viewer.build_update("order:7", is_paused=True)["matches"] == {1: True, 2: False}
     update = viewer.build_update("order:7", is_paused=False)
     assert [message["number"] for message in update["messages"]] == [10]
     assert (update["status"].not_matching, update["status"].missed) == (199, 0)
