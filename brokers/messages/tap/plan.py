@@ -10,6 +10,7 @@ from brokers.messages.tap.bindings import BindingCopy, Skipped, SkipReason
 from brokers.messages.tap.source import TapSource
 from brokers.text.formats import escape_bidi_controls
 from brokers.text.wording import join_names
+from brokers.units.plurals import pluralize
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,7 @@ def build_plan(source: TapSource, forbidden: Collection[BindingCopy] = ()) -> Ta
     blind_spots = tuple(_describe_blind_spots(source, (*selection.skipped, *refused)))
     if not copies:
         return TapPlan(False, f"This {source.target.kind} has no binding that a tap can copy.", blind_spots)
-    summary = f"A temporary queue gets a copy of each message routed through {_join_bindings(copies)}."
+    summary = f"A tap (a temporary queue) gets a copy of each message routed through {_join_bindings(copies)}."
     return TapPlan(True, summary, blind_spots, tuple(_describe_risks(source)))
 
 
@@ -55,9 +56,9 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
 
 def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
-        f"If a binding or its queue is deleted, the tap follows in about {math.ceil(source.check_interval_s)} s (15 s "
-        "if Warren hangs). Until then, its messages can be lost instead of returned or sent to an alternate exchange, "
-        "and its exchange counts as in use."
+        "If anyone deletes a binding or its queue, messages that only that binding matched can be lost for about "
+        f"{math.ceil(source.check_interval_s)} s (15 s if Warren hangs), instead of being returned or sent to an "
+        "alternate exchange."
     )
     yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
     if source.is_cluster:
@@ -75,6 +76,6 @@ def _join_bindings(bindings: Iterable[BindingCopy | Skipped]) -> str:
         keys.setdefault(binding.exchange, {})[binding.key] = None
     names = []
     for exchange, found in keys.items():
-        listed = join_names([key or "empty key" for key in found], 3)
-        names.append(f"{exchange} ({listed})" if any(found) else exchange)
-    return escape_bidi_controls(join_names(names))
+        listed = join_names([key or "“”" for key in found], 3)
+        names.append(f"{exchange} ({pluralize('key', len(found))} {listed})" if any(found) else exchange)
+    return escape_bidi_controls(f"{pluralize('exchange', len(names))} {join_names(names)}")

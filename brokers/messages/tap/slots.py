@@ -39,7 +39,7 @@ def acquire_slot(broker: Broker, vhost: str, exchange: str) -> Lease:
         row = TapSlot.objects.filter(pk=TapSlot.objects.get_or_create(broker=broker, number=number)[0].pk)
         if lease := acquire_lease(row, LEASE_MS, where=Q(exchange=""), vhost=vhost, exchange=exchange):
             return lease
-    raise TapError(f"{broker.name} already has {MAX_TAPS} taps, which is the limit. Stop one, or try again later.")
+    raise TapError(f"{broker.name} already has {MAX_TAPS} taps, which is the limit. The audit log shows who has them.")
 
 
 def release_slot(slot: Lease) -> None:

@@ -41,7 +41,7 @@ class TapSource:
 
     def __init__(self, broker: Broker, target: TapTarget) -> None:
         if target.kind == "exchange" and not to_amqp_exchange_name(target.name):
-            raise TapError("The default exchange can’t be watched, because RabbitMQ allows no bindings to it.")
+            raise TapError("A tap needs a binding, and RabbitMQ allows none on the default exchange.")
         if not target.name or is_own_queue(target.name):
             raise TapError(f"Choose an application’s {target.kind}. Warren’s own can’t be watched.")
         self.target = target

@@ -9,6 +9,7 @@ from argparse import Namespace
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 
+from brokers.messages.tap import MAX_DURATION_S
 from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
@@ -23,6 +24,8 @@ def run_remote_tail(client: Client, options: Namespace) -> int:
 
 def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespace) -> int:
     """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
+    if options.duration > MAX_DURATION_S:
+        raise CliError("--duration can be at most 1h.")
     _print_coverage(plan)
     for risk in plan["risks"]:
         print_to_stderr(f"Risk: {risk}")

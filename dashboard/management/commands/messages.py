@@ -39,7 +39,7 @@ from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
-from dashboard.messages.actions.tap import MAX_DURATION_S, TapRequest, TapSession, preview_tap
+from dashboard.messages.actions.tap import TapRequest, TapSession, preview_tap
 from dashboard.messages.actions.tap_feed import iter_event_batches
 from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 
@@ -131,8 +131,6 @@ def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool)
 
 
 def _tail_messages(broker: Broker, options: Namespace) -> int:
-    if options.duration > MAX_DURATION_S:
-        raise CommandError("--duration can be at most 1h.")
     actor = get_command_line_actor()
     target = TapTarget(options.vhost, options.kind, options.name)
     session = TapSession(actor, TapRequest(broker, target, options.duration, options.reveal), lambda: actor.rights)

@@ -14,13 +14,14 @@ from brokers import clock
 from brokers.leases import Lease
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.errors import TapError
+from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.buffer import TapBuffer
 from brokers.messages.tap.due_check import LEASE_MS
 from brokers.messages.tap.plan import TapPlan, build_plan
 from brokers.messages.tap.running import Tap
 from brokers.messages.tap.slots import acquire_slot, release_slot, remove_exchange
 from brokers.messages.tap.source import TapSource, TapTarget
-from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from brokers.text.formats import format_duration
@@ -31,8 +32,6 @@ from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.reveal import authorize_reveal
 
-DEFAULT_DURATION_S: Final = 900
-MAX_DURATION_S: Final = 3600
 _CLEANUP_S: Final = 15
 _ACCESS_INTERVAL_S: Final = 0.5
 
@@ -154,6 +153,9 @@ class TapSession:
             except (TapError, BrokerError) as error:
                 if self.has_started:
                     done.add_details(received=self.buffer.received)
+                    # A node that is shutting down first looks like one without the management plugin.
+                    if isinstance(error, BrokerError) and error.kind is ErrorKind.PLUGIN_OFF:
+                        raise TapError(f"Lost the connection to {self.request.broker.name}.") from error
                 elif isinstance(error, TapError):
                     raise ActionRefusedError(error.detail) from error
                 raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
@@ -22,7 +23,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from dashboard.core.api.schemas import format_timestamp
 from dashboard.messages.actions.tap import TapSession
 
-# One read works for this long, so that heavy traffic can't occupy a web process.
+# One read uses this much CPU time, so that heavy traffic can't occupy a web process.
 _READ_S: Final = 0.04
 _IDLE_S: Final = 0.05
 _STATUS_INTERVAL_S: Final = 5.0
@@ -59,9 +60,9 @@ class TapFeed:
             buffer.keep_newest(0)
             return
         reader = self.session.load_reader()
-        deadline = clock.monotonic() + _READ_S
+        deadline = time.thread_time() + _READ_S
         last = None if limit is None else self._shown + limit
-        while self._shown != last and clock.monotonic() < deadline and (message := buffer.pop()):
+        while self._shown != last and time.thread_time() < deadline and (message := buffer.pop()):
             if self.matches(reader, message, query):
                 self._shown += 1
                 yield message, self._choose_reader(reader, message).read(message.delivery)

@@ -12,6 +12,7 @@ from django.http import HttpRequest, StreamingHttpResponse
 from ninja import Field, Query, Router, Schema
 from pydantic import AfterValidator
 
+from brokers.messages.tap import DEFAULT_DURATION_S, MAX_DURATION_S
 from brokers.messages.tap.plan import TapPlan
 from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
@@ -22,7 +23,7 @@ from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.quantities import accept_text
 from dashboard.core.api.schemas import StrictSchema, validate_storable_text
 from dashboard.messages.actions.reveal import MAX_REASON
-from dashboard.messages.actions.tap import DEFAULT_DURATION_S, MAX_DURATION_S, TapRequest, TapSession, preview_tap
+from dashboard.messages.actions.tap import TapRequest, TapSession, preview_tap
 from dashboard.messages.actions.tap_feed import iter_event_batches
 from dashboard.messages.api.message_export import MEDIA_TYPES
 from dashboard.messages.api.messages import convert_peek_errors_to_http

@@ -11,11 +11,12 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.messages.content import load_content_reader
+from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
-from dashboard.messages.actions.tap import DEFAULT_DURATION_S, preview_tap
+from dashboard.messages.actions.tap import preview_tap
 from dashboard.messages.views.tap_viewer import MAX_LISTED
 
 

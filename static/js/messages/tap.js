@@ -25,10 +25,10 @@ function showCoverage({ summary, blind_spots: blindSpots }) {
   list.replaceChildren(...items);
 }
 
-function showCounts({ received = 0, not_matching: notMatching, waiting, missed, failed }, { isPaused, isSearching }) {
+function showCounts({ received = 0, not_matching: notMatching, waiting, missed, failed }, isSearching) {
   const counts = [`${format(received)} received`];
   if (notMatching) counts.push(`${format(notMatching)} not matching`);
-  if (isPaused && waiting) counts.push(`${format(waiting)} waiting`);
+  if (waiting) counts.push(`${format(waiting)} waiting`);
   setText(find("counts"), counts.join(" · "));
   find("missed").hidden = !missed;
   if (!missed) return;
@@ -42,6 +42,8 @@ class TapPage {
   #search = find("search").querySelector("input");
   #send = null;
   #id = 0;
+  // The fields of a tap that hasn't started yet. The previous messages stay until it does.
+  #pending = null;
   #isPaused = false;
   #status = { state: "ended" };
 
@@ -58,7 +60,11 @@ class TapPage {
     });
     find("export").addEventListener("click", () => {
       const omitted = this.#list.export();
-      if (omitted) showError(`Messages over 1 MiB not exported: ${format(omitted)}. Use “warren messages tail”.`);
+      const { waiting } = this.#status;
+      const notes = [];
+      if (omitted) notes.push(`${format(omitted)} over 1 MiB (use “warren messages tail”)`);
+      if (waiting) notes.push(`${format(waiting)} still waiting to be listed`);
+      showError(notes.length ? `Not all messages were exported: ${notes.join(", and ")}.` : "");
     });
     this.#search.addEventListener("input", () => this.#read());
     find("start").disabled = false;
@@ -69,7 +75,7 @@ class TapPage {
     this.#isPaused = false;
     this.#status = { state: "starting" };
     this.#search.disabled = false;
-    this.#list.clear();
+    this.#pending = fields;
     showError("");
     this.#send = attachTap({ frame: (frame) => this.#handleFrame(frame), lost: (reason) => this.#fail(reason) });
     this.#send({ op: "tap_start", id: this.#id, ...fields, broker: Number(fields.broker) });
@@ -91,7 +97,14 @@ class TapPage {
     }
     const { status } = frame;
     this.#status = { ...status, searching: frame.searching };
+    if (this.#pending && (status.state === "running" || status.received)) {
+      this.#list.clear();
+      find("unmasked").hidden = !this.#pending.reveal?.trim();
+      find("plan").reset();
+      this.#pending = null;
+    }
     this.#list.apply(frame);
+    this.#search.disabled = Boolean(this.#pending);
     if (status.failed) showError(status.end_reason);
     showCoverage(status);
     setText(find("footer"), `Stops in ${duration(frame.seconds_left)}. ${frame.rate}`);
@@ -113,6 +126,7 @@ class TapPage {
     if (state === "starting") return "Starting…";
     if (this.#status.searching) return "Searching…";
     if (state === "running") return this.#isPaused ? "Paused" : "Watching";
+    if (this.#status.waiting && !this.#isPaused) return "Listing the last messages…";
     return failed || !reason ? "Stopped" : reason.replace(/\.$/, "");
   }
 
@@ -123,17 +137,19 @@ class TapPage {
     const isSearching = Boolean(this.#search.value.trim());
     for (const element of document.querySelectorAll("[data-while-stopped]")) element.hidden = !hasEnded;
     if (hasEnded && document.activeElement === find("stop")) find("start").focus();
-    find("viewer").hidden = hasEnded && !received && !find("error").hidden;
+    find("viewer").hidden = hasEnded && isEmpty && !received && !find("error").hidden;
     find("stop").hidden = hasEnded;
     find("pause").hidden = hasEnded && !(waiting && this.#isPaused);
     find("export").disabled = isEmpty || this.#status.searching;
     find("list").hidden = isEmpty;
     find("empty").hidden = !isEmpty;
+    find("discarding").hidden = !isSearching || hasEnded;
+    find("counts").hidden = Boolean(this.#pending);
     find("footer").hidden = state !== "running";
     setText(find("empty").querySelector("b"), isSearching ? "No matches seen" : "No messages seen");
     setText(find("pause"), this.#isPaused ? "Resume" : "Pause");
     setText(find("state"), this.#describeState());
-    showCounts(this.#status, { isPaused: this.#isPaused, isSearching });
+    showCounts(this.#status, isSearching);
   }
 }
 

@@ -17,6 +17,17 @@ export class TapList {
       this.#open(message);
       pane.scrollIntoView({ block: "nearest" });
     });
+    rows.closest("[tabindex]").addEventListener("keydown", (event) => {
+      const step = { ArrowDown: -1, ArrowUp: 1 }[event.key];
+      if (!step) return;
+      event.preventDefault();
+      const { visible } = this;
+      const index = visible.indexOf(this.#opened);
+      const next = index < 0 ? visible.at(-1) : visible[index + step];
+      if (!next) return;
+      this.#open(next);
+      next.row.querySelector("a").focus();
+    });
     pane.addEventListener("click", (event) => {
       if (event.target.closest("[data-tap-download]")) save([this.#opened], `message-${this.#opened.number}.json`);
     });

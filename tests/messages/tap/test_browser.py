@@ -67,7 +67,7 @@ def add_member(server, vhost):
 
 def start(page):
     page.get_by_role("link", name="Watch live").click()
-    expect(page.get_by_text("If a binding or its queue is deleted")).to_be_visible()
+    expect(page.get_by_text("If anyone deletes a binding")).to_be_visible()
     page.get_by_role("button", name="Start watching").click()
     expect(page.locator("#tap-state")).to_have_text("Watching")
 
@@ -80,7 +80,7 @@ def test_watch_pause_search_and_export(page, server, any_broker, vhost, channel)
     with RejectingConsumer(any_broker, vhost, "work", b"never"):
         page.goto(url)
         start(page)
-        expect(page.get_by_text("There may still be traffic")).to_be_visible()
+        expect(page.get_by_text("There may be other traffic")).to_be_visible()
         began = time.monotonic()
         publish_order(channel, 306)
         expect(rows).to_have_count(1)
@@ -97,6 +97,8 @@ def test_watch_pause_search_and_export(page, server, any_broker, vhost, channel)
         page.get_by_role("button", name="Resume").click()
         page.get_by_role("link", name="3061").click()
         expect(page.locator("#tap-open")).to_contain_text("Message 2")
+        page.keyboard.press("ArrowDown")
+        expect(page.locator("#tap-open")).to_contain_text("Message 1")
 
     page.get_by_role("button", name="Stop", exact=True).click()
     expect(page.locator("#tap-state")).to_have_text("Stopped")
@@ -131,8 +133,13 @@ def test_revoking_the_permission_ends_an_exchange_tap(page, server, any_broker, 
     sign_in_page(page, server, name, PASSWORD)
     page.goto(f"{server.url}/brokers/1/exchange?vhost={vhost}&name=orders")
     start(page)
+    publish_order(channel, 1)
+    expect(page.locator("#tap-rows tr")).to_be_visible()
     server.manage("user", "grant", name, "--role=operator", "--broker=shop", f"--vhosts={vhost}")
     expect(page.locator("#tap-error")).to_contain_text("was revoked")
+    page.get_by_role("button", name="Start watching").click()
+    expect(page.locator("#tap-error")).to_contain_text("requires the operator role")
+    expect(page.locator("#tap-rows tr")).to_be_visible()
     assert not list_leftovers(any_broker, vhost)
 
 
@@ -170,7 +177,7 @@ def test_killed_web_process_leaves_nothing_and_the_page_reports_it(
     web = server.children()["web"]
     for process in (web, *web.children(recursive=True)):
         process.kill()
-    expect(page.locator("#tap-error")).to_contain_text("The tap stopped")
+    expect(page.locator("#tap-error")).to_contain_text("The tap isn’t running")
     server.wait_for()
     assert not list_leftovers(any_broker, vhost)
     assert not list_tap_bindings(any_broker, vhost)

@@ -231,7 +231,9 @@ def test_binding_that_the_broker_refuses_is_reported(broker, vhost, channel):
     try:
         with watch(register_test_broker(replace(broker, **user)), vhost) as session:
             assert list_tap_bindings(broker, vhost) == [("orders", "order.*")]
-            assert "amq.topic (secret). Warren’s management user has no permission" in session.tap.plan.blind_spots[0]
+            assert (
+                "amq.topic (key secret). Warren’s management user has no permission" in session.tap.plan.blind_spots[0]
+            )
             broker.api("DELETE", f"permissions/{vhost}/{name}")
         assert TapSlot.objects.get().exchange == ""
     finally:

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.django_db
 def session(clock, monkeypatch):
     clock.freeze(1_800_000_000_000)
     monkeypatch.setattr("brokers.clock.monotonic", now_s)
+    monkeypatch.setattr("dashboard.messages.actions.tap_feed._READ_S", 60)
     monkeypatch.setattr(tap_viewer, "MAX_LISTED", 30)
     actor = get_command_line_actor()
     return TapSession(actor, TapRequest(make_broker("shop"), TapTarget("/", "queue", "work")), lambda: actor.rights)

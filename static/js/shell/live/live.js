@@ -174,7 +174,7 @@ function disconnect() {
   const dropped = socket;
   socket = null;
   dropped?.close();
-  loseTap("The tap stopped, because the page lost its WebSocket connection to Warren.");
+  loseTap("The tap isn’t running, because the page has no WebSocket connection to Warren.");
   for (const { health } of subscriptions.values()) health.expectResponse();
 }
 
