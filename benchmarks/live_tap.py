@@ -1,6 +1,6 @@
 """Measures a publisher with and without a live tap, and the memory of the broker, Warren and the page.
 
-The broker has the production profile. A consumer keeps up with the quorum queue, and Chromium shows the tap, masked.
+The broker has the production profile. A consumer keeps up with the queue, and Chromium shows the tap, masked.
 """
 
 from __future__ import annotations
@@ -38,15 +38,16 @@ _UNITS = {"Publish rate": "/s", "Confirm p50": "ms", "Confirm p99": "ms", "Broke
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rate", type=int, default=5000)
+    parser.add_argument("--kind", choices=["quorum", "classic"], default="quorum")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--minutes", type=int, default=8, help="how long to measure memory, at most 14")
+    parser.add_argument("--minutes", type=int, default=5, help="how long to measure memory, at most 14")
     parser.add_argument("--search", default="", help="the page's search")
 
 
 def run(options: argparse.Namespace) -> list[Result]:
     with working_folder("warren-tap-") as folder, ExitStack() as stack:
         broker = stack.enter_context(run_production_broker(folder / "rabbitmq"))
-        broker.api("PUT", "queues/%2F/work", {"durable": True})
+        broker.api("PUT", "queues/%2F/work", {"durable": True, "arguments": {"x-queue-type": options.kind}})
         broker.api("POST", "bindings/%2F/e/amq.topic/q/work", {"routing_key": "order.*"})
         config = json.dumps([{"name": "shop", **broker.warren_settings}])
         server = start_dashboard(folder / "data", environment={"WARREN_BROKER_CONFIG": config})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from brokers import clock
@@ -35,14 +34,13 @@ class TapBuffer:
     def __len__(self) -> int:
         return len(self._messages)
 
-    def extend(self, deliveries: Iterable[Delivery]) -> None:
-        now_ms = clock.now_ms()
+    def add(self, delivery: Delivery) -> None:
         with self._lock:
-            for delivery in deliveries:
-                self.received += 1
-                self._size += delivery.size
-                self._messages.append(TappedMessage(self.received, now_ms, delivery))
-        self.keep_newest(MAX_MESSAGES)
+            self.received += 1
+            self._size += delivery.size
+            self._messages.append(TappedMessage(self.received, clock.now_ms(), delivery))
+        if len(self._messages) > MAX_MESSAGES or self._size > MAX_BYTES:
+            self.keep_newest(MAX_MESSAGES)
 
     def count_unread(self, count: int) -> None:
         """Count the copies that were deleted with the tap's queue."""

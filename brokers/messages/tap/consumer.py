@@ -118,7 +118,7 @@ class TapConsumer:
     def _handle_delivery(self, delivery: Delivery) -> None:
         self._recent_count += 1
         self._recent_bytes += delivery.size
-        self._buffer.extend((delivery,))
+        self._buffer.add(delivery)
         if self._prefetch:
             self._unacked_tag = delivery.tag
 

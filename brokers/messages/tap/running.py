@@ -13,6 +13,7 @@ from brokers.messages.tap.bindings import BindingCopy
 from brokers.messages.tap.buffer import TapBuffer
 from brokers.messages.tap.consumer import TapConsumer
 from brokers.messages.tap.plan import build_plan
+from brokers.messages.tap.sampling import Sampler
 from brokers.messages.tap.source import TapSource
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect
@@ -24,7 +25,7 @@ _HEARTBEAT_S: Final = 5
 _OVERDUE_S: Final = 4.0
 _FULL_CHECK_INTERVAL_S: Final = 5.0
 # Reading in batches saves CPU time on both sides.
-_BATCH_S: Final = 0.01
+_BATCH_S: Final = 0.02
 
 
 class Tap:
@@ -36,6 +37,7 @@ class Tap:
     def __init__(self, source: TapSource, address: Address, buffer: TapBuffer, stopping: threading.Event) -> None:
         self.plan = build_plan(source)
         self.is_bound = False
+        self.sampler = Sampler()
         self.may_have_exchange = False
         self.source = source
         self._address = address
@@ -115,12 +117,15 @@ class Tap:
         while not self._stopping.is_set():
             verified = set(self._wanted or ())
             is_full_check = clock.monotonic() >= full_check_at
-            vanished = self._run_full_check(consumer.bound) if is_full_check else set()
+            vanished = self._run_full_check(consumer.bound & verified) if is_full_check else set()
             source.refresh_selection()
             selected = set(source.selection.copies)
             source.interrupted |= {copy.exchange for copy in vanished & selected}
             # The search for cycles reads the whole topology, so it is too expensive for every check.
-            if selected - verified and (is_full_check or not source.may_have_cycles):
+            can_bind = is_full_check or not source.may_have_cycles
+            if self.sampler.should_unbind(self._buffer.missed, len(selected), can_bind=can_bind):
+                selected = set()
+            if selected - verified and can_bind:
                 if self._wanted is not None:
                     self._set_wanted(verified & selected)
                 source.verify_selection()

@@ -66,6 +66,7 @@ def _print_changes(before: Json, status: Json) -> None:
             print_to_stderr(
                 f"Received {format_message_count(status['received'])}: {status['shown']:,} printed, "
                 f"{status['not_matching']:,} not matching, {at_least}{status['missed']:,} missed."
+                f"{_describe_gaps(status)}"
             )
         return
     if any(before[name] != status[name] for name in ("summary", "blind_spots")):
@@ -73,7 +74,13 @@ def _print_changes(before: Json, status: Json) -> None:
     if before["state"] != status["state"]:
         print_to_stderr("Watching. Press Ctrl-C to stop.")
     if status["missed"] > before["missed"]:
-        print_to_stderr(f"Can’t keep up: missed {status['missed']:,} of {format_message_count(status['received'])}.")
+        missed = f"{status['missed']:,} of {format_message_count(status['received'])}"
+        print_to_stderr(f"Can’t keep up: missed {missed}.{_describe_gaps(status)}")
+
+
+def _describe_gaps(status: Json) -> str:
+    seconds = status["unbound_s"]
+    return f" To spare the broker, the tap also skipped {seconds:,} s of traffic." if seconds else ""
 
 
 @contextmanager

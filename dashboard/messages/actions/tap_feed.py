@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import time
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, replace
@@ -24,14 +25,17 @@ from dashboard.core.api.schemas import format_timestamp
 from dashboard.messages.actions.tap import TapSession
 
 # One read uses this much CPU time, so that heavy traffic can't occupy a web process.
-_READ_S: Final = 0.04
+_READ_S: Final = 0.08
 _IDLE_S: Final = 0.05
 _STATUS_INTERVAL_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class TapStatus:
-    """Each received message is shown, not matching, missed or still waiting."""
+    """Each received message is shown, not matching, missed or still waiting.
+
+    For `unbound_s` seconds, the tap received nothing, to spare the broker.
+    """
 
     state: Literal["starting", "running", "ended"]
     received: int
@@ -39,6 +43,7 @@ class TapStatus:
     not_matching: int
     missed: int
     waiting: int
+    unbound_s: int
     summary: str
     blind_spots: tuple[str, ...]
     end_reason: str
@@ -88,6 +93,7 @@ class TapFeed:
             not_matching=self._not_matching,
             missed=session.buffer.missed,
             waiting=len(session.buffer),
+            unbound_s=math.ceil(session.tap.sampler.unbound_s) if session.tap else 0,
             summary=session.tap.plan.summary if session.tap else "",
             blind_spots=session.tap.plan.blind_spots if session.tap else (),
             end_reason=session.end_reason if has_ended else "",

@@ -31,7 +31,7 @@ from dashboard.messages.api.messages import convert_peek_errors_to_http
 router = Router(tags=["messages"])
 _PATH: Final = "/brokers/{id:broker_id}/tap"
 # The time between two reads, which leaves most of the web process to other users.
-_PAUSE_S: Final = 0.06
+_PAUSE_S: Final = 0.12
 _Text = Annotated[str, AfterValidator(validate_storable_text)]
 
 
@@ -80,7 +80,8 @@ def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpR
     """Stream copies of messages as they are published. Requires the permission to peek.
 
     Each line has a `message` or a `status`. A status is sent when the tap is running, every 5 seconds, and last. The
-    last one has the `state` `ended`, with `end_reason`, `failed` and the number of `missed` messages.
+    last one has the `state` `ended`, with `end_reason`, `failed` and the number of `missed` messages. If you
+    can't keep up, the tap also stops copying at times, for a total of `unbound_s` seconds.
 
     Closing the connection stops the tap.
     """

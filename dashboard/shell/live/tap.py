@@ -25,7 +25,7 @@ from dashboard.shell.live.messages import TapRead, TapStart, TapStop
 T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
-_FRAME_INTERVAL_S = 0.1
+_FRAME_INTERVAL_S = 0.2
 # After this time, a forgotten page no longer holds messages in the server's memory.
 _KEPT_S = 3600
 # All taps share one thread, so that they can't delay other live updates.

@@ -25,7 +25,8 @@ function showCoverage({ summary, blind_spots: blindSpots }) {
   list.replaceChildren(...items);
 }
 
-function showCounts({ received = 0, not_matching: notMatching, waiting, missed, failed }, isSearching) {
+function showCounts(status, isSearching) {
+  const { received = 0, not_matching: notMatching, waiting, missed, failed, unbound_s: unboundS } = status;
   const counts = [`${format(received)} received`];
   if (notMatching) counts.push(`${format(notMatching)} not matching`);
   if (waiting) counts.push(`${format(waiting)} waiting`);
@@ -34,7 +35,8 @@ function showCounts({ received = 0, not_matching: notMatching, waiting, missed, 
   if (!missed) return;
   const advice = isSearching ? "Missed messages weren’t searched." : "Search to narrow the list.";
   const count = `${failed ? "at least " : ""}${format(missed)} of ${format(received)}`;
-  setText(find("missed"), `This is a sample: missed ${count} messages. ${advice}`);
+  const gaps = unboundS ? `, and skipped ${duration(unboundS)} of traffic to spare the broker` : "";
+  setText(find("missed"), `This is a sample: missed ${count} received messages${gaps}. ${advice}`);
 }
 
 class TapPage {

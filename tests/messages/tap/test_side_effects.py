@@ -206,6 +206,17 @@ def test_starting_and_stopping_causes_no_nack(node):
         assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
 
 
+def test_stalled_viewer_makes_the_tap_unbind_between_samples(node):
+    with open_vhost(node) as (vhost, channel):
+        declare_orders(channel)
+        with watch(register_test_broker(node), vhost) as session, Publisher(node.amqp, vhost) as publisher:
+            wait_until(lambda: not list_tap_bindings(node, vhost), 120, "the tap unbinds")
+            wait_until(lambda: list_tap_bindings(node, vhost), 30, "the tap binds again")
+        assert session.tap.sampler.unbound_s >= 5
+        assert not session.tap.source.interrupted
+        assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
+
+
 def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypatch):
     ca = make_certificate("Test CA", authority=True)
     pair = make_certificate("rabbit", "127.0.0.1", signed_by=ca)

@@ -28,7 +28,8 @@ def session(clock, monkeypatch):
 
 
 def deliver(session, bodies, key=b"order.new"):
-    session.buffer.extend(Delivery(0, False, b"orders", key, b"\0\0", body) for body in bodies)
+    for body in bodies:
+        session.buffer.add(Delivery(0, False, b"orders", key, b"\0\0", body))
 
 
 def test_heavy_traffic_shows_the_newest_and_counts_the_rest(session, clock):
@@ -57,7 +58,7 @@ def test_odd_messages_can_be_searched_and_sent(session):
     MaskingRule.objects.create(kind="field", pattern="a")
     bodies = [b"", b"\xff\0", rb'{"a": 1, "\ud800": "\ud800"}', b"[" * 5000, b'{"b": NaN}', b"x" * (2 << 20)]
     deliver(session, [*bodies, msgspec.msgpack.encode({"b": float("nan"), "c": b"\xff", "d": 2**64 - 1})])
-    session.buffer.extend([Delivery(0, False, b"\xff", b"order", b"\x20\0\0\0\0\x03\x01a?", b"{}")])
+    session.buffer.add(Delivery(0, False, b"\xff", b"order", b"\x20\0\0\0\0\x03\x01a?", b"{}"))
     update = tap_viewer.TapViewer(session).build_update("order", is_paused=False)
     assert len(msgspec.json.decode(msgspec.json.encode(update))["messages"]) == 8
 
