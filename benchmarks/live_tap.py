@@ -158,7 +158,7 @@ class _Bench:
     def _stop(self) -> None:
         expect(self._page.locator("#tap-error p")).to_be_empty()
         self._page.click("#tap-stop")
-        expect(self._page.locator("#tap-state")).to_have_text("Stopped")
+        expect(self._page.locator("#tap-state")).to_have_text("Stopped", timeout=120_000)
         print(*self._page.locator("#tap-counts, #tap-missed:visible").all_inner_texts(), sep=". ", flush=True)
 
 

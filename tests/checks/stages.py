@@ -113,7 +113,7 @@ FOLDERS = {
 _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
-_WORKERS = {"charts": 2, "tap": 2, "apps": 0, "tour": 0}
+_WORKERS = {"charts": 2, "apps": 0, "tour": 0}
 _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/scorecard",
     "--ignore=tests/apps/permissions",
