@@ -59,7 +59,8 @@ def run_application(node):
 
     def publish():
         for _ in range(20):
-            channel.basic_publish("orders", "", str(next(numbers)))
+            # The padding fills the socket buffers of a frozen tap.
+            channel.basic_publish("orders", "", str(next(numbers)).ljust(16_000))
         connection.sleep(0.1)
 
     with node.connect(VHOST, "shop") as connection:
@@ -86,7 +87,7 @@ def run_tap(server, *target):
             yield process
         finally:
             process.send_signal(signal.SIGCONT)
-            process.send_signal(signal.SIGINT)
+            process.terminate()
 
 
 def query(server, sql):
