@@ -113,6 +113,7 @@ CSRF_TRUSTED_ORIGINS = [
 ]
 CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 # The origin for absolute links, or empty if it is unknown. reverse() adds the base path.
+# Notifications use brokers.alerts.public_url instead.
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
 # See brokers.notifications.changes.
 RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_notification"
@@ -159,6 +160,7 @@ INSTALLED_APPS = [
     "dashboard.accounts.second_factor",
     "brokers.timeline",
     "dashboard.accounts.sso",
+    "dashboard.setup",
 ]
 
 MIDDLEWARE = [
@@ -167,7 +169,7 @@ MIDDLEWARE = [
     "dashboard.core.security.NeverCacheMiddleware",
     "dashboard.core.api.middleware.ApiMiddleware",
     "dashboard.core.static_files.StaticFilesMiddleware",
-    "dashboard.core.in_place.DialogRedirectMiddleware",
+    "dashboard.core.in_place.InPlaceMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
     "dashboard.core.probe_hosts.ProbeHostMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
@@ -197,6 +199,7 @@ TEMPLATES = [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
                 "dashboard.core.in_place.messages",
+                "dashboard.core.in_place.page_context",
                 "dashboard.demo.label.get_demo_template_context",
                 "dashboard.shell.navigation.navigation_context",
             ],
@@ -220,6 +223,7 @@ TEMPLATES = [
                 "permission_levels": "dashboard.cluster.tags",
                 "problems": "dashboard.problems.tags",
                 "rows": "dashboard.common.lists.tags",
+                "setup": "dashboard.setup.tags",
                 "sso": "dashboard.accounts.sso.tags",
                 "times": "dashboard.core.tags.times",
             },

@@ -20,6 +20,7 @@ from dashboard.operations import urls as operations
 from dashboard.overview import urls as overview
 from dashboard.problems import urls as problems
 from dashboard.queues import urls as queues
+from dashboard.setup import urls as setup
 from dashboard.shell import urls as shell
 from dashboard.teams import urls as teams
 from dashboard.timeline import urls as timeline
@@ -41,6 +42,7 @@ _pages = [
     *overview.urlpatterns,
     *problems.urlpatterns,
     *queues.urlpatterns,
+    *setup.urlpatterns,
     *shell.urlpatterns,
     *teams.urlpatterns,
     *timeline.urlpatterns,

@@ -25,6 +25,7 @@ from brokers.alerts.failure_text import add_exceptions
 from brokers.alerts.message import Message, deserialize_notification, simplify_message
 from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
+from brokers.alerts.public_url import build_notification_link
 from brokers.clock import DAY_MS
 from brokers.leases import Lease
 from brokers.messages.scans.job import ScanOutdatedError
@@ -186,7 +187,7 @@ def send_test(channel: Channel) -> DeliveryResult:
         at_ms=now,
         lines=(f"This is a test notification for the channel {channel.name}.",),
         severity="notice",
-        link=f"{settings.PUBLIC_URL}{settings.WARREN_BASE_PATH}" if settings.PUBLIC_URL else "",
+        link=build_notification_link(settings.WARREN_BASE_PATH),
     )
     notification = Notification.objects.create(
         key=generate_notification_key(),

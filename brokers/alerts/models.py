@@ -433,3 +433,9 @@ class Attempt(models.Model):
     took_ms = models.PositiveIntegerField()
     # Empty if the delivery succeeded.
     error = models.TextField(blank=True, default="")
+
+
+class PublicUrl(models.Model):
+    """The origin that an administrator confirmed for links in notifications. There is at most one row."""
+
+    origin = models.CharField(max_length=300, blank=True)

@@ -7,7 +7,6 @@ import datetime as dt
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from django.conf import settings
 from django.urls import reverse
 from django.utils import timezone
 from msgspec.structs import replace
@@ -17,6 +16,7 @@ from brokers.alerts.links import get_problem_url
 from brokers.alerts.message import MOST_OBJECTS, Message
 from brokers.alerts.models import Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
+from brokers.alerts.public_url import build_notification_link, load_link_origin
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.health.broker_facts import BrokerFacts
 from brokers.health.problem import Code
@@ -138,16 +138,17 @@ class FiringMessageBuilder:
         row, evidence = entries[0]
         title = _get_title(entries[0])
         problems = {entry.evidence.key: entry.evidence.problem for entry in entries[:MOST_OBJECTS]}
+        origin = load_link_origin()
 
         def describe(one: Recipient) -> str:
             since = formats.format_time_of_day(one.began_ms, dt.UTC, self._now_ms)
             name, detail = self._describe_detection(problems[one.problem_key])
             if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
-            if len(entries) > 1 and settings.PUBLIC_URL and (link := _find_group_path(problems[one.problem_key])):
-                detail += f" {settings.PUBLIC_URL}{link}"
-            if settings.PUBLIC_URL and (link := _find_undo_path(problems[one.problem_key])):
-                detail += f" Undo: {settings.PUBLIC_URL}{link}"
+            if len(entries) > 1 and origin and (link := _find_group_path(problems[one.problem_key])):
+                detail += f" {origin}{link}"
+            if origin and (link := _find_undo_path(problems[one.problem_key])):
+                detail += f" Undo: {origin}{link}"
             return f"{name} (detected at {since} UTC). {detail}".strip()
 
         # A webhook's event is about the failure group alone. Users get the page of the incident.
@@ -267,11 +268,11 @@ def _shorten_first_line(message: Message) -> Message:
 def _build_expect_link(entries: Sequence[Entry], subjects: messages.Subjects) -> str:
     """Return the URL of *This is expected*. For a storm, that is the list in which each problem has the action."""
     first = next((entry for entry in entries if entry.evidence.problem.detection), None)
-    if first is None or not settings.PUBLIC_URL or _is_limited_to_teams(first.row):
+    if first is None or _is_limited_to_teams(first.row):
         return ""
     if len(entries) > 1 and len(subjects.queues) != 1 and not first.evidence.incident:
-        return settings.PUBLIC_URL + subjects.path
-    return settings.PUBLIC_URL + reverse("pages:problem_expect", args=[first.row.broker_id, first.evidence.key])
+        return build_notification_link(subjects.path)
+    return build_notification_link(reverse("pages:problem_expect", args=[first.row.broker_id, first.evidence.key]))
 
 
 def _format_name(name: str) -> str:

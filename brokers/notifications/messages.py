@@ -7,12 +7,12 @@ import datetime as dt
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 
-from django.conf import settings
 from msgspec.structs import replace
 
 from brokers.alerts.message import MOST_OBJECTS, AlertedObject, Message
 from brokers.alerts.models import Alert, Notification, Recipient
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.alerts.public_url import build_notification_link
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.alerts.text import words
 from brokers.rabbitmq.errors import truncate_as_single_line
@@ -168,7 +168,7 @@ def build_message(
         rule=subjects.title,
         broker=subjects.broker,
         note=subjects.note,
-        link=f"{settings.PUBLIC_URL}{subjects.path}" if settings.PUBLIC_URL else "",
+        link=build_notification_link(subjects.path),
         objects=tuple(
             replace(one, severity="") if one.severity == subjects.severity else one for one in subjects.objects
         ),

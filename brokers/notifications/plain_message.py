@@ -1,14 +1,14 @@
-"""Builds the message that is sent if the detailed one fails. It runs no query and shares no formatting code."""
+"""Builds the message that is sent if the detailed one fails. It reads only the public URL, and shares no formatting."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from django.conf import settings
 from django.urls import reverse
 
 from brokers.alerts.message import DETAILS_UNAVAILABLE, MOST_OBJECTS, AlertedObject, Message, to_plain_line
 from brokers.alerts.models import Notification, Recipient
+from brokers.alerts.public_url import build_notification_link
 from brokers.notifications.messages import MOST_LINES
 from brokers.series.metrics import Kind
 from brokers.severity import get_highest_severity
@@ -35,7 +35,7 @@ def build_plain_message(
         severity=get_highest_severity(row.severity for row in rows),
         rule=title,
         broker=broker,
-        link=f"{settings.PUBLIC_URL}{path}" if settings.PUBLIC_URL else "",
+        link=build_notification_link(path),
         objects=objects,
     )
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Any
 
-from django.conf import settings
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
@@ -16,6 +15,7 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
 from brokers.alerts.channels.services import get_redacted_settings, list_channel_warnings
 from brokers.alerts.models import Channel
+from brokers.alerts.public_url import load_link_origin
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
@@ -120,7 +120,7 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
     """Send a test notification and return the result. This can take up to 10 seconds."""
     attempt = acting.send_test_notification(get_api_actor(request), _get_channel_or_404(request, channel_id))
-    return ChannelTest(delivered=attempt.is_delivered, says=attempt.detail, has_link=bool(settings.PUBLIC_URL))
+    return ChannelTest(delivered=attempt.is_delivered, says=attempt.detail, has_link=bool(load_link_origin()))
 
 
 def _get_channel_or_404(request: HttpRequest, channel_id: int) -> Channel:

@@ -22,7 +22,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.alerts.actions import channels as acting
 from dashboard.alerts.forms.channel import ChannelForm
 from dashboard.alerts.queries.channel_list import list_channel_rows
-from dashboard.core.responses import redirect_with_full_page_load
+from dashboard.core.responses import redirect_with_full_page_load, sanitize_local_path
 
 
 @require_safe
@@ -65,7 +65,7 @@ def send_test_notification(request: HttpRequest, channel_id: int) -> HttpRespons
         messages.success(request, f"Sent a test notification to {channel.name}.")
     else:
         messages.warning(request, f"Could not send a test to {channel.name}: {attempt.detail}")
-    return redirect("pages:alert_channels")
+    return redirect(sanitize_local_path(request.GET.get("next", "")) or "pages:alert_channels")
 
 
 @require_POST

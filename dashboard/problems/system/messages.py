@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from django.conf import settings
 from django.urls import reverse
 from msgspec.structs import replace
 
 from brokers.alerts.message import AlertedObject, Message
 from brokers.alerts.models import Notification
+from brokers.alerts.public_url import build_notification_link
 from brokers.notifications.messages import MOST_LINES, truncate_lines
 from brokers.problems.models import SystemProblem
 from brokers.rabbitmq.errors import truncate_as_single_line
@@ -40,7 +40,7 @@ def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: 
         count=1,
         severity=problem.severity,
         rule=first.rule if first else problem.title,
-        link=f"{settings.PUBLIC_URL}{reverse('pages:status')}" if settings.PUBLIC_URL else "",
+        link=build_notification_link(reverse("pages:status")),
         objects=(subject,),
         incidents=(f"warren-system-{problem.pk}-{now_ms}",),
         advice=problem.advice if with_details else "",

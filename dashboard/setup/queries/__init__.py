@@ -1,0 +1,1 @@
+"""The state of the setup checklist, from stored data only."""

@@ -1,0 +1,24 @@
+"""One line of a checklist item."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+
+@dataclass(frozen=True, slots=True)
+class Button:
+    label: str
+    url: str
+    kind: Literal["link", "dialog", "post"] = "link"
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """`subject` is a broker's or channel's name. `code` is a setting or command to copy."""
+
+    text: str
+    is_done: bool = False
+    subject: str = ""
+    code: str = ""
+    buttons: tuple[Button, ...] = ()

@@ -1,0 +1,48 @@
+"""Whether Warren scans or collects each broker's dead-letter queues."""
+
+from __future__ import annotations
+
+from django.urls import reverse
+
+from brokers.auto_scans.collected import get_collected_queues
+from brokers.registry.models import Broker
+from brokers.registry.selection import is_dead_letter_detail
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.metrics import Kind
+from brokers.text.wording import format_quantity
+from dashboard.setup.queries.check import Button, Check
+
+
+def check_dead_letter_queues() -> list[Check]:
+    brokers = Broker.objects.filter(paused=False).prefetch_related("auto_scan_rules")
+    return [_check_broker(broker) for broker in brokers] or [Check("Add a broker first.")]
+
+
+def _check_broker(broker: Broker) -> Check:
+    snapshot = get_latest_snapshot(broker.pk)
+    if snapshot is None:
+        status = Button("Open Status", reverse("pages:status"))
+        return Check("Waiting for the first poll.", subject=broker.name, buttons=(status,))
+    queues = {(one.vhost, one.name) for one in snapshot.table(Kind.QUEUE).objects if is_dead_letter_detail(one.detail)}
+    rules = broker.auto_scan_rules.all()
+    query = {"broker": str(broker.pk), "vhost": "*", "include": "*", "next": reverse("pages:setup")}
+    follow = Button("Follow queues…", reverse("pages:auto_scans_add", query=query), "dialog")
+    if not queues:
+        return Check("None found.", is_done=True, subject=broker.name)
+    total = format_quantity(len(queues), "queue")
+    followed = {queue for queue in queues if any(rule.matches(*queue) for rule in rules)}
+    if not followed:
+        text = f"{total} found. Follow dead-letter queues to keep failure groups and search current."
+        return Check(text, subject=broker.name, buttons=(follow,))
+    review = Button("Review", reverse("pages:auto_scans"))
+    if blocked := followed & _list_blocked_queues(broker):
+        return Check(f"Warren can’t follow {len(blocked):,} of {total}.", subject=broker.name, buttons=(review,))
+    # Leaving out some queues is the administrator's choice.
+    return Check(f"Following {len(followed):,} of {total}.", is_done=True, subject=broker.name, buttons=(review,))
+
+
+def _list_blocked_queues(broker: Broker) -> set[tuple[str, str]]:
+    scanned = broker.auto_scan_queues.values_list("vhost", "queue", "reason")
+    collected = get_collected_queues().filter(broker=broker).values_list("vhost", "queue", "reason")
+    reasons = {(vhost, queue): reason for vhost, queue, reason in (*scanned, *collected)}
+    return {queue for queue, reason in reasons.items() if reason}
