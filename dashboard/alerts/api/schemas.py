@@ -191,9 +191,7 @@ class ChannelTest(Schema):
 
     delivered: bool
     says: str
-    has_link: bool = Field(
-        description="False if notifications have no link, because WARREN_TRUSTED_ORIGINS is not set."
-    )
+    has_link: bool = Field(description="False if notifications have no link, because the public URL is not set.")
 
 
 class BacktestQuery(Schema):

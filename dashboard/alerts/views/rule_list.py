@@ -10,7 +10,6 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
-from brokers.alerts.models import Channel
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -40,7 +39,6 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
         "offers": [offer for offer in offers if not offer.duplicates_health_check],
         "duplicates": [offer for offer in offers if offer.duplicates_health_check],
         "evaluated": get_last_evaluation() if sees_all else None,
-        "has_channels": Channel.objects.filter(enabled=True).exists(),
         "sees_all": sees_all,
         "may_create": may_create_rules(rights),
         "may_change": rights.is_global_admin,

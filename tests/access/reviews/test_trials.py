@@ -179,21 +179,21 @@ def test_only_administrators_of_the_broker_change_a_trial(shop):
     assert (trial.api.status(trial.path, "DELETE"), Trial.objects.count()) == (204, 0)
 
 
-def test_pages_run_an_audited_trial_and_warn_if_refusals_would_go_unnoticed(shop, settings):
-    settings.PUBLIC_URL = "https://warren.example.org"
+def test_pages_run_an_audited_trial_and_warn_if_refusals_would_go_unnoticed(shop):
     user, access = make_user("tom", Role.ADMINISTRATOR), f"/brokers/{shop.place.broker.pk}/access"
     client = signed_in(user)
     page = Page.open(client, f"{access}/plans/{narrow(shop, read='^orders$')}")
     assert "can’t notify you" in page.text
     Team.objects.create(name="Platform", notify=[make_webhook("chat").name]).members.add(user)
     page = page.press("Start trial")
-    assert "notifies you through “chat”" in page.text
+    assert "Warren notifies “chat”" in page.text
     shop.observe(shop.worker, "get", "queue", "exports")
     assert "1 would be refused" in Page.open(client, f"{access}/trials").text
     CoveredPeriod.objects.filter(source="log").delete()
     page = page.press("Refresh plan").press("Allow").follow("Stop trial…").press("Stop trial")
     assert "^exports$|^orders$" in page.text
     assert "can’t see refusals" in page.text
+    assert "“chat”" not in page.text
     done = AuditEntry.objects.filter(action__startswith="access.", outcome="done").order_by("pk")
     assert [one.action.removeprefix("access.trial_") for one in done] == ["start", "refresh", "allow", "stop"]
 

@@ -152,13 +152,6 @@ def test_rule_without_a_channel_shows_a_warning(shop, admin):
     assert "No channel" not in get_page_text(admin.get("/alerts/rules"))
 
 
-def test_page_warns_if_the_public_url_is_not_configured(admin, settings):
-    for url, warns in (("", True), ("https://warren.example.org", False)):
-        settings.PUBLIC_URL = url
-        for path in ("/alerts/channels", "/alerts/channels/new"):
-            assert ("WARREN_TRUSTED_ORIGINS" in get_page_text(admin.get(path, follow=True))) == warns
-
-
 def test_channels_are_added_and_tested(shop, admin, refusing_url):
     for kind in ("email", "webhook", "alertmanager"):
         assert admin.get(f"/settings/notifications/new?kind={kind}").status_code == 200

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import NamedTuple
-
-from django.conf import settings
 
 from brokers import clock
 from brokers.access.models import Plan
@@ -20,10 +17,15 @@ from brokers.usage.operations import UsageSource
 
 
 class RefusalWatch(NamedTuple):
-    """The channels through which a member would learn of a refusal, and what stands in the way."""
+    """The channels through which a member would learn of a refusal, or else the `gap` that prevents it."""
 
     channels: str = ""
-    warnings: Sequence[str] = ()
+    gap: str = ""
+    evidence_warning: str = ""
+
+    @property
+    def warnings(self) -> list[str]:
+        return [text for text in (self.gap, self.evidence_warning) if text]
 
 
 def check_refusal_watch(plan: Plan, member: str) -> RefusalWatch:
@@ -31,18 +33,12 @@ def check_refusal_watch(plan: Plan, member: str) -> RefusalWatch:
         return RefusalWatch()
     router = ProblemRouter(list(Channel.objects.filter(enabled=True)), list(Team.objects.all()))
     channels = router.choose_member_channels(Severity.CRITICAL, member).channels
-    names, warnings = join_as_english_list([f"“{one.name}”" for one in channels]) if channels else "", []
     if get_data_source_start_ms(plan.broker_id, UsageSource.LOG, clock.now_ms()) is None:
-        warnings.append(
-            "Warren can’t see refusals on this broker. Set up the listener and the log exchange in Access › Usage."
-        )
-    if not router.list_member_channels(member):
-        instead = f" Refusals go to {names} instead." if names else ""
-        warnings.append(
-            f"Warren can’t notify you of refusals, because you aren’t in a team with a channel for problems.{instead}"
-        )
-    if channels and not settings.PUBLIC_URL:
-        warnings.append("Notifications have no Undo link until WARREN_TRUSTED_ORIGINS is set.")
+        watch = RefusalWatch(gap="Check the clients afterward: Warren can’t see refusals on this broker.")
+    elif not channels:
+        watch = RefusalWatch(gap="Check Problems afterward: Warren can’t notify you of refusals.")
+    else:
+        watch = RefusalWatch(channels=join_as_english_list([f"“{one.name}”" for one in channels]))
     if any(entry.snapshot.suggestion.is_tentative for entry in plan.review_entries.all()):
-        warnings.append("Warren has too little evidence to recommend some of these changes.")
-    return RefusalWatch(names, warnings)
+        return watch._replace(evidence_warning="Warren has too little evidence to recommend some of these changes.")
+    return watch
