@@ -53,7 +53,7 @@ and less often on larger brokers. The last value is kept until the next poll |
 counters, or if the queue has no consumers and its definition is unknown |
 | Management rates mode `none` | All queue and vhost counters from the management API | Counting is disabled on the broker |
 
-**Settings › Status** lists the unknown metrics of each broker, with the reason.
+**Settings › Brokers** lists the unknown metrics of each broker, with the reason.
 
 ## Consumer lag accuracy
 

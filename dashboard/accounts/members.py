@@ -221,7 +221,7 @@ def find_matching_vhosts(broker: Broker, pattern: str) -> tuple[list[str], int]:
 def _refuse_if_role_comes_from_group(row: Grant) -> None:
     if row.group:
         raise ActionRefusedError(
-            f"This role comes from the group “{row.group}”. Change the group's mapping in Settings › Single sign-on."
+            f"This role comes from the group “{row.group}”. Change the group's mapping in Settings › Members."
         )
 
 

@@ -2,7 +2,6 @@
 
 from dashboard.cluster.views import (
     broker_settings,
-    collector,
     definitions,
     flow_probe,
     load_tests,
@@ -19,5 +18,4 @@ urlpatterns = [
     *load_tests.urlpatterns,
     *broker_settings.urlpatterns,
     *retention.urlpatterns,
-    *collector.urlpatterns,
 ]

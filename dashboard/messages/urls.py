@@ -20,7 +20,7 @@ from dashboard.messages.views import (
     safety_copies,
     scans,
     selection_actions,
-    storage,
+    settings,
     tap,
     undo,
 )
@@ -44,7 +44,7 @@ urlpatterns = [
     *undo.urlpatterns,
     *replays.urlpatterns,
     *auto_scans.urlpatterns,
-    *storage.urlpatterns,
+    *settings.urlpatterns,
     *content_settings.urlpatterns,
     *reveal.urlpatterns,
     *tap.urlpatterns,

@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights, Role
-from dashboard.common.links.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page
+from dashboard.common.links.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page, Part
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,10 +33,6 @@ def _is_admin_of_any_vhost(rights: Rights, broker_id: int) -> bool:
 
 def _is_broker_operator(rights: Rights, broker_id: int) -> bool:
     return rights.has_role(Role.OPERATOR, broker_id)
-
-
-def _is_broker_admin(rights: Rights, broker_id: int) -> bool:
-    return rights.has_role(Role.ADMINISTRATOR, broker_id)
 
 
 def _is_global_admin(rights: Rights, _broker_id: int) -> bool:
@@ -81,7 +77,7 @@ DEAD_LETTERS = Section(
         _build_list_page(
             "Failures", "dead_letters", "dead_letter_queue", "download_message", "scan", "scan_*", "failure_group*"
         ),
-        _build_list_page("Search", "message_search"),
+        Page("Search", "message_search", "broker_message_search", keeps_filters=True, has_tab=False),
         Page("Archive", "archive", "broker_archive", ("archived_*", "safety_copies*")),
         REPLAYS,
     ),
@@ -93,22 +89,24 @@ SETTINGS = Section(
     "gear",
     "s",
     (
+        Page("Setup", "setup", subpages=("setup_*",), allowed=_is_global_admin, manual="setup.html"),
         Page(
             "Brokers",
             "brokers",
             subpages=("broker_add", "broker_edit", "broker_remove", "broker_retention*"),
-            allowed=_is_broker_admin,
+            allowed=Rights.can_see_whole_broker,
             manual="brokers.html",
+            parts=(Part("Status", "status"),),
         ),
         Page(
-            "Status",
-            "status",
-            allowed=Rights.can_see_whole_broker,
-            manual="status.html",
+            "Members",
+            "users",
+            subpages=("user", "user_*", "sso_*"),
+            allowed=_is_global_admin,
+            manual="members.html",
+            parts=(Part("Single sign-on", "sso"),),
         ),
-        Page("Members", "users", subpages=("user", "user_*"), allowed=_is_global_admin, manual="members.html"),
-        Page("Teams", "teams", subpages=("team", "team_*"), manual="teams.html"),
-        Page("Single sign-on", "sso", subpages=("sso_*",), allowed=_is_global_admin, manual="sso.html"),
+        Page("Teams", "teams", subpages=("team", "team_*"), manual="teams.html", view_of="Members"),
         Page(
             "Notifications",
             "alert_channels",
@@ -117,15 +115,18 @@ SETTINGS = Section(
             manual="notifications.html",
         ),
         Page(
-            "Automatic scans",
-            "auto_scans",
-            subpages=("auto_scans_*",),
+            "Messages",
+            "message_settings",
+            subpages=("auto_scans_*", "masking_*", "decoding_*"),
             allowed=_is_global_admin,
             manual="automatic-scans.html",
+            parts=(
+                Part("Automatic scans", "scans"),
+                Part("Message storage", "storage"),
+                Part("Masking", "masking"),
+                Part("Decoding", "decoding"),
+            ),
         ),
-        Page("Message storage", "message_storage", allowed=_is_global_admin, manual="message-storage.html"),
-        Page("Masking", "masking", subpages=("masking_*",), allowed=_is_global_admin, manual="masking.html"),
-        Page("Decoding", "decoding", subpages=("decoding_*",), allowed=_is_global_admin, manual="decoding.html"),
         Page("Audit log", "audit", manual="audit.html"),
     ),
 )
@@ -167,17 +168,10 @@ SECTIONS = (
         "t",
         (
             Page("Graph", of_broker="topology", subpages=("topology_*", "retry")),
+            Page("Policies", of_broker="policies", subpages=("policy*",), manual="changes.html#policies", key="y"),
             _build_list_page("Shovels and federation", "shovels"),
         ),
         manual="topology.html",
-    ),
-    Section(
-        "Policies",
-        "filter",
-        "y",
-        (Page("Policies", of_broker="policies", subpages=("policy*",)),),
-        gap_above=True,
-        manual="changes.html#policies",
     ),
     Section(
         "Access",
@@ -185,20 +179,22 @@ SECTIONS = (
         "a",
         (
             Page("Permissions", "access_everywhere", "access", ("access_*",), can_view_permissions, keeps_filters=True),
-            Page("Users", "", "access_users", allowed=can_view_permissions),
-            Page("Vhosts", "", "access_vhosts", allowed=can_view_permissions),
+            Page("Users", "", "access_users", allowed=can_view_permissions, view_of="Permissions"),
+            Page("Vhosts", "", "access_vhosts", allowed=can_view_permissions, view_of="Permissions"),
             Page("Findings", "", "access_findings", allowed=can_view_permissions),
-            Page("Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="usage.html"),
-            Page("Reviews", "", "access_reviews", allowed=can_view_permissions, manual="access-reviews.html"),
             Page(
-                "Trials",
+                "Reviews",
                 "",
-                "access_trials",
-                allowed=_is_broker_operator,
-                manual="access-reviews.html#permission-trials",
+                "access_reviews",
+                ("access_review*", "access_trial*"),
+                can_view_permissions,
+                manual="access-reviews.html",
+                parts=(Part("Trials", "trials", _is_broker_operator),),
             ),
+            Page("Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="usage.html"),
             Page("History", "", "access_history", allowed=_is_broker_operator),
         ),
+        gap_above=True,
         own_tabs=True,
         manual="access.html",
     ),
@@ -206,15 +202,11 @@ SECTIONS = (
         "Dashboards",
         "dashboard",
         "b",
-        (Page("Dashboards", "dashboards", subpages=("dashboard*",)),),
+        (
+            Page("Dashboards", "dashboards", subpages=("dashboard*",)),
+            Page("Charts", "charts", scope_in_query=True, manual="charts.html", key="h"),
+        ),
         manual="charts.html#dashboards",
-    ),
-    Section(
-        "Charts",
-        "chart",
-        "h",
-        (Page("Charts", "charts", scope_in_query=True),),
-        manual="charts.html",
     ),
     Section(
         "Cluster",
@@ -250,7 +242,11 @@ def find_menu_page(url_name: str) -> tuple[Section, Page] | None:
     for section, page in PAGES:
         if url_name and url_name in {page.everywhere, page.of_broker}:
             return section, page
-    for section, page in PAGES:
-        if any(fnmatchcase(url_name, pattern) for pattern in page.subpages):
-            return section, page
-    return None
+    matches = [
+        (pattern, (section, page))
+        for section, page in PAGES
+        for pattern in page.subpages
+        if fnmatchcase(url_name, pattern)
+    ]
+    # The longest pattern is the most specific: `access_review*` wins over `access_*`.
+    return max(matches, key=lambda match: len(match[0]))[1] if matches else None

@@ -23,7 +23,7 @@ from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.alerts.queries.silence_list import count_silences
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.cluster.queries.collector.page import STATES
-from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, Page
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, Page, Part
 from dashboard.common.metrics.data_age import (
     StaleDataWarning,
     build_stale_data_warning,
@@ -137,7 +137,7 @@ class Navigation:
         file = (self.page.manual or self.section.manual) if self.page and self.section else ""
         return reverse("pages:manual") + file
 
-    def _is_page_allowed(self, page: Page, broker_ids: list[int]) -> bool:
+    def _is_page_allowed(self, page: Page | Part, broker_ids: list[int]) -> bool:
         allowed = page.allowed
         if allowed is None or self.rights.is_global_admin:
             return True
@@ -172,6 +172,11 @@ class Navigation:
                 links.append(Link(section.label, url, current, section.icon, section.key, count, tone, *flags))
         return links
 
+    @property
+    def section_url(self) -> str:
+        """The URL of the current sidebar entry."""
+        return next((link.url for link in self.links if link.current), "")
+
     def _get_section_badge(self, section: Section) -> tuple[str, str]:
         if section is menu.PROBLEMS:
             count = self._problem_count
@@ -184,14 +189,39 @@ class Navigation:
     @cached_property
     def tabs(self) -> list[Link]:
         """The tabs of the current sidebar section. Empty on pages that aren't in the menu, such as detail pages."""
-        pages = (
-            self.list_allowed_pages(self.section)
-            if self.section and self._is_menu_page and not self.section.own_tabs
-            else []
-        )
+        section, current = self.section, self.page
+        if not (section and current and self._is_menu_page and current.has_tab) or section.own_tabs:
+            return []
+        # A shared tab leads to the first of its pages that the user may open.
+        pages: dict[str, Page] = {}
+        for page in self.list_allowed_pages(section):
+            if page.has_tab:
+                pages.setdefault(page.tab, page)
+        links = [
+            Link(page.label, page.build_url(self.scope), tab == current.tab, count=self._format_tab_badge_text(page))
+            for tab, page in pages.items()
+        ]
+        return links if len(links) > 1 else []
+
+    @cached_property
+    def views(self) -> list[Link]:
+        """The switch between the pages that share the current tab. Empty if the user may open only one."""
+        if not (self.section and self.page and self._is_menu_page):
+            return []
+        links = [
+            Link(page.label, page.build_url(self.scope), page is self.page)
+            for page in self.list_allowed_pages(self.section)
+            if page.tab == self.page.tab
+        ]
+        return links if len(links) > 1 else []
+
+    @property
+    def page_shortcuts(self) -> list[Link]:
+        """Links to the pages that have a keyboard shortcut but no sidebar entry."""
         return [
-            Link(page.label, page.build_url(self.scope), page is self.page, count=self._format_tab_badge_text(page))
-            for page in (pages if len(pages) > 1 else [])
+            Link(page.label, page.build_url(self.scope), key=page.key)
+            for _, page in menu.PAGES
+            if page.key and self._is_page_allowed(page, self._broker_ids)
         ]
 
     @cached_property
@@ -213,16 +243,19 @@ class Navigation:
 
     @cached_property
     def all_page_links(self) -> list[Link]:
-        """Links to every page that the user may open for the selected broker and vhost."""
-        return [
-            Link(
-                f"{section.label} › {page.label}" if len(section.pages) > 1 else page.label,
-                page.build_url(self.scope),
-                icon=section.icon,
-            )
-            for section in menu.SECTIONS
-            for page in self.list_allowed_pages(section)
-        ]
+        """Links to every page, and named part of a page, that the user may open for the selected broker and vhost."""
+        links = []
+        for section in menu.SECTIONS:
+            for page in self.list_allowed_pages(section):
+                label = page.label if page.label == section.label else f"{section.label} › {page.label}"
+                url = page.build_url(self.scope)
+                links.append(Link(label, url, icon=section.icon))
+                links += [
+                    Link(f"{label} › {part.label}", f"{url}#{part.anchor}", icon=section.icon)
+                    for part in page.parts
+                    if self._is_page_allowed(part, self._broker_ids)
+                ]
+        return links
 
     def build_scope_url(self, scope: Scope) -> str:
         """Return the URL for switching to another broker or vhost.
@@ -313,7 +346,7 @@ class Navigation:
         None if all data is current, or if the page doesn't show data from brokers.
         """
         broker_id = self._in_url.broker_id
-        shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "status"
+        shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "brokers"
         if not shown or self._url_name in _FORMS:
             return None
         return build_stale_data_warning(self.rights, self._rows.values(), self._now_ms, broker_id)

@@ -1,4 +1,4 @@
-"""Template tags for favorites, saved views and copy buttons. They are available without `{% load %}`."""
+"""Template tags for favorites, saved views, copy buttons and page parts. They are available without `{% load %}`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections import Counter
 from typing import Any
 
 from django import template
+from django.template.loader import render_to_string
+from django.utils.safestring import SafeString
 
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import get_cached_favorites_and_saved_views
@@ -30,6 +32,14 @@ def favorite_button(context: template.Context, kind: str, broker_id: int, vhost:
 def copy_button(text: str, what: str = "") -> dict[str, str]:
     """Render a button that copies `text`. `what` tells screen readers what is copied, such as "token"."""
     return {"text": text, "what": what}
+
+
+@register.simple_block_tag
+def part_header(content: SafeString, title: str, anchor: str, manual: str, summary: str = "") -> SafeString:
+    """Render the heading of one part of a page, with a link to its manual page. The content is the part's buttons."""
+    actions = SafeString(content.strip())
+    context = {"title": title, "anchor": anchor, "manual": manual, "summary": summary, "actions": actions}
+    return render_to_string("shell/part_header.html", context)
 
 
 @register.simple_tag(takes_context=True)

@@ -9,6 +9,6 @@ urlpatterns = [
     *pins.urlpatterns,
     *components.urlpatterns,
     *manual.urlpatterns,
-    *scope.urlpatterns,
     *legacy_redirects.urlpatterns,
+    *scope.urlpatterns,
 ]

@@ -389,7 +389,7 @@ def test_charts_page_starts_empty(viewer: Client) -> None:
 
 def test_pages_offer_to_add_a_broker_if_there_is_none() -> None:
     administrator = signed_in(make_user("a", Role.ADMINISTRATOR))
-    for shown in (fetch_page(administrator), read_html(administrator.get("/settings/collector"))):
+    for shown in (fetch_page(administrator), read_html(administrator.get("/settings/brokers"))):
         assert "/settings/brokers/add" in shown
 
 

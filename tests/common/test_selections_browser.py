@@ -76,8 +76,8 @@ def test_every_form_shows_the_same_matches(
     dialog.get_by_role("button", name="Delete team").click()
     expect(page.get_by_text("Deleted the team")).to_be_visible()
 
-    page.goto(f"{url}/settings/automatic-scans")
-    page.get_by_role("link", name="Add rule…").click()
+    page.goto(f"{url}/settings/messages")
+    page.get_by_role("link", name="Add scan rule…").click()
     dialog.get_by_label("Vhost").fill(vhost)
     expect(dialog.locator(".selection__matches")).to_have_text("Matches 1 dead-letter queue: orders.parked")
 

@@ -129,7 +129,7 @@ def test_probe_does_not_import_django() -> None:
 @pytest.mark.django_db
 def test_pages_name_redis(settings: Any, monkeypatch: pytest.MonkeyPatch, client: Client) -> None:
     def read_page() -> str:
-        return read_html(client.get(reverse("pages:status")))
+        return read_html(client.get(reverse("pages:brokers", fragment="status")))
 
     broker = make_broker("shop")
     PollState.objects.update(last_tick_ms=1000, last_ok_ms=1000)

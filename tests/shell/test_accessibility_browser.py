@@ -44,7 +44,7 @@ PAGES = (
     "/find?q=dead",
     "/settings/brokers",
     "/settings/members",
-    "/settings/sso",
+    "/settings/members",
     "/settings/audit",
     "/brokers/1",
     "/brokers/1/queues",

@@ -23,7 +23,7 @@ PAGES = (
     "/settings/brokers/add",
     "/settings/brokers/1",
     "/settings/brokers/1/remove",
-    "/settings/collector",
+    "/settings/messages",
     "/settings/members",
     "/settings/members/add",
     "/settings/members/1",

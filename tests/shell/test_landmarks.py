@@ -34,7 +34,7 @@ PAGES = (
     "/settings/brokers/add",
     "/settings/brokers/{id}",
     "/settings/brokers/{id}/remove",
-    "/settings/collector",
+    "/settings/messages",
     "/settings/members",
     "/settings/members/add",
     "/settings/audit",

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.django_db
 
 SIDEBAR = [
     *("Overview", "Problems", "Alert rules", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
-    *("Policies", "Access", "Dashboards", "Charts", "Cluster", "Settings"),
+    *("Access", "Dashboards", "Cluster", "Settings"),
 ]
 
 
@@ -58,6 +58,8 @@ def test_sidebar_marks_the_current_section():
         "archive": "Dead letters",
         "new_replay": "Dead letters",
         "shovels": "Topology",
+        "policy": "Topology",
+        "charts": "Dashboards",
         "access_plan": "Access",
         "load_test": "Cluster",
         "components": None,
@@ -68,6 +70,51 @@ def test_sidebar_marks_the_current_section():
             assert [link.label for link in links] == SIDEBAR
             assert [link.label for link in links if link.current] == ([section] if section else []), url_name
     assert len({section.key for section in menu.SECTIONS}) == len(SIDEBAR)
+
+
+def test_pages_that_share_a_tab_have_a_switch():
+    admin, viewer = make_user("mara", Role.ADMINISTRATOR), make_user("noor", Role.VIEWER)
+    broker_with("shop", "a")
+    nav = shell(admin, "teams")
+    assert list(urls(nav.tabs)) == ["Setup", "Brokers", "Members", "Notifications", "Messages", "Audit log"]
+    assert [link.label for link in (*nav.tabs, *nav.views) if link.current] == ["Members", "Teams"]
+    assert list(urls(shell(viewer, "teams").tabs)) == ["Brokers", "Teams", "Audit log"]
+    assert shell(viewer, "teams").views == []
+    assert list(urls(shell(admin, "dead_letters").tabs)) == ["Failures", "Archive", "Replays"]
+
+
+def test_palette_finds_merged_pages_by_their_names():
+    broker_with("shop", "a")
+    client = signed_in(make_user("mara", Role.ADMINISTRATOR))
+    parts = [part.label for _, page in menu.PAGES for part in page.parts]
+    for name in (*parts, "Charts", "Policies", "Search", "Teams", "Users", "Vhosts"):
+        groups = client.get("/find/suggestions", {"q": name}).context["groups"]
+        best = next(group for group in groups if group.title == "Pages").entries[0]
+        assert best.label.endswith(f"› {name}")
+        if name in parts:
+            path, anchor = best.url.split("#")
+            assert f'id="{anchor}"' in client.get(path).text
+
+
+def test_trials_are_hidden_from_an_administrator_of_some_vhosts():
+    shop = broker_with("shop", "a")
+    user = make_user("mara", (Role.ADMINISTRATOR, shop, "a"))
+    page = signed_in(user).get(f"/brokers/{shop.pk}/access/reviews").text
+    assert "No access reviews" in page
+    assert 'id="trials"' not in page
+    assert "Access › Reviews › Trials" not in urls(shell(user, "fleet").all_page_links)
+
+
+def test_help_follows_the_most_specific_page():
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    manuals = {
+        "policy": "changes.html#policies",
+        "charts": "charts.html",
+        "access_trial": "access-reviews.html",
+        "access_user": "access.html",
+        "teams": "teams.html",
+    }
+    assert {name: shell(admin, name).help_url.removeprefix("/manual/") for name in manuals} == manuals
 
 
 def test_every_menu_link_points_to_an_existing_page():
@@ -81,9 +128,10 @@ def test_every_menu_link_points_to_an_existing_page():
 @pytest.mark.parametrize(
     ("role", "pattern", "settings"),
     [
-        (Role.ADMINISTRATOR, "", ["Brokers", "Status", "Teams", "Audit log"]),
-        (Role.VIEWER, "", ["Status", "Teams", "Audit log"]),
+        (Role.ADMINISTRATOR, "", ["Brokers", "Teams", "Audit log"]),
+        (Role.VIEWER, "", ["Brokers", "Teams", "Audit log"]),
         (Role.OPERATOR, "tenant-*", ["Teams", "Audit log"]),
+        (Role.ADMINISTRATOR, "tenant-*", ["Teams", "Audit log"]),
     ],
 )
 def test_menu_offers_only_pages_that_the_user_may_open(role, pattern, settings):
@@ -100,8 +148,12 @@ def test_links_keep_the_selected_broker_and_vhost():
     admin = make_user("mara", Role.ADMINISTRATOR)
     links = urls(shell(admin, "broker_queues", Scope(shop.pk, "a/b")).links)
     assert links["Topology"] == f"/brokers/{shop.pk}/topology?vhost=a%2Fb"
-    assert links["Charts"] == f"/charts?broker={shop.pk}&vhost=a%2Fb"
-    assert links["Settings"] == "/settings/brokers"
+    shortcuts = shell(admin, "broker_queues", Scope(shop.pk, "a/b")).page_shortcuts
+    assert {link.key: link.url for link in shortcuts} == {
+        "h": f"/charts?broker={shop.pk}&vhost=a%2Fb",
+        "y": f"/brokers/{shop.pk}/policies?vhost=a%2Fb",
+    }
+    assert links["Settings"] == "/settings/setup"
     assert urls(shell(admin, "queues", Scope(None, "c")).links)["Exchanges"] == "/exchanges?vhost=c"
 
 
@@ -210,11 +262,11 @@ def test_query_count_does_not_grow_with_brokers(django_assert_max_num_queries):
 def test_old_urls_redirect_and_keep_their_query_string():
     broker_with("shop", "a")
     client = signed_in(make_user("mara", Role.ADMINISTRATOR))
-    for route in (*MOVED, "alerts", "alerts/channels"):
+    for route in (*MOVED, "alerts", "choose-broker/access_trials"):
         old = "/" + re.sub(r"<[^>]+>", str(Broker.objects.get().pk), route)
         answer = client.get(f"{old}?vhost=a")
         assert answer.status_code in {301, 302}, old
-        assert answer["Location"].endswith("?vhost=a"), old
+        assert answer["Location"].partition("#")[0].endswith("?vhost=a"), old
         assert get_resolver().resolve(answer["Location"].split("?")[0]).namespace == "pages"
 
 

@@ -58,7 +58,7 @@ def test_finds_pages_objects_and_actions() -> None:
     Pin.objects.create(user=admin, kind="view", name="Stuck queues", path="/queues")
     url = f"/brokers/{shop.pk}"
     for search, first, link in (
-        ("policies", "Policies", f'{url}/policies?vhost=mine"'),
+        ("policies", "Topology › Policies", f'{url}/policies?vhost=mine"'),
         ("orders.export", "orders.export Queue 1,200 ready", f'{url}/queue?vhost=mine&name=orders.export"'),
         ("cap", "cap-mine Policy", "/policy?vhost=mine&name=cap-mine"),
         ("reports", "reports-mine RabbitMQ user", f"{url}/access/user?name=reports-mine"),

@@ -28,7 +28,7 @@ def test_every_section_and_tab_opens(shop_dashboard, any_broker, vhost, page):
     wait_for_dead_letter_queue(page, f"{broker_url}/dead-letters/queue?{urlencode({'vhost': vhost, 'name': 'dead'})}")
     page.goto(broker_url)
     for section in SECTIONS:
-        for tab in section.pages:
+        for tab in (one for one in section.pages if one.has_tab):
             # The sidebar links to the first tab, and each tab links to the next.
             path = tab.build_url(Scope(1))
             area = page.locator("nav.side" if tab is section.pages[0] else "main")

@@ -24,7 +24,7 @@ from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
-PAGES = ("/", "/charts", "/settings/collector")
+PAGES = ("/", "/charts", "/settings/brokers")
 OWN_PAGES = ("/queues", "/queue?vhost=mine&name=orders")
 
 
@@ -116,8 +116,8 @@ def test_collector_page_reports_stale_brokers() -> None:
     polled("shop", 2)
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    assert "polled on time" in read_html(client.get("/settings/collector"))
+    assert "polled on time" in read_html(client.get("/settings/brokers"))
     polled("production", 130, last_tick_ms=now_ms())
-    page = read_html(client.get("/settings/collector"))
+    page = read_html(client.get("/settings/brokers"))
     assert "polled on time" not in page
     assert "data is stale for 1 of 2 brokers" in page

@@ -63,7 +63,7 @@ def test_1_overview(page, demo):
     click(page, "Vhost")
     page.get_by_role("banner").get_by_text("shop", exact=True).click()
     page.wait_for_url(re.compile("vhost=shop"))
-    for section in ("Queues", "Charts", "Overview"):
+    for section in ("Queues", "Dashboards", "Overview"):
         open_section(page, section)
         expect(page.get_by_role("button", name="Vhost shop")).to_be_visible()
     expect(page.locator(".js-plotly-plot")).to_have_count(3)

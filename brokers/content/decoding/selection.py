@@ -80,7 +80,7 @@ class Decoder:
         if self.schema is not None:
             return self.schema.decode(data, self.type_name)
         if self.format is BodyFormat.AVRO:
-            raise DecodeError("No schema matches this message. An administrator can add one in Settings.")
+            raise DecodeError("No schema matches this message. An administrator can add one in Settings › Messages.")
         return _WITHOUT_SCHEMA[self.format](data)
 
 

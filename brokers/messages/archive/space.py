@@ -71,7 +71,7 @@ def require_archive_space() -> int:
         )
     raise ArchiveFullError(
         "The archive has reached its size limit, so the remaining messages stay in RabbitMQ.",
-        "Replay or delete archived messages, or raise the limit in Settings, under Message storage.",
+        "Replay or delete archived messages, or raise the limit in Settings › Messages.",
     )
 
 

@@ -16,7 +16,7 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 
 | RabbitMQ | Warren |
 |---|---|
-| Messages, rates, confirms, unroutable messages, churn | *Overview* and *Charts*, with a year of history instead of 24 hours |
+| Messages, rates, confirms, unroutable messages, churn | *Overview* and *Dashboards › Charts*, with a year of history instead of 24 hours |
 | Node memory, disk, file descriptors, alarms, partitions | *Cluster*. Anything wrong is also listed under *Problems* |
 | Memory breakdown, Erlang processes, listeners, plugins | The node's page |
 | Health checks | *Cluster* runs all checks and lists failures first |
@@ -61,8 +61,8 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 
 | RabbitMQ | Warren |
 |---|---|
-| List, add, edit and delete policies and operator policies | *Policies*, with a preview of how each queue changes |
-| Find policies that conflict or match a queue | *Policies* |
+| List, add, edit and delete policies and operator policies | *Topology › Policies*, with a preview of how each queue changes |
+| Find policies that conflict or match a queue | *Topology › Policies* |
 | Change a key in many policies at once | Edit a definitions file and import it under *Definitions* |
 
 ## Users and vhosts
@@ -98,7 +98,7 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 
 | RabbitMQ | Warren |
 |---|---|
-| Charts of up to 24 hours, Grafana's RabbitMQ overview | *Charts* shows any [metric](measures.md) for up to a year |
+| Charts of up to 24 hours, Grafana's RabbitMQ overview | *Dashboards › Charts* shows any [metric](measures.md) for up to a year |
 | The common Prometheus alert rules | [Built-in rules](alerts.md), each with a backtest |
 | Alert rules on shovels and federation links | Not included. A link that is down is [a problem](detection.md#shovels-and-federation), and notifies without a rule |
 

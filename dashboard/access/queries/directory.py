@@ -1,4 +1,4 @@
-"""Builds the paginated lists on the Users and Vhosts tabs of the Access page."""
+"""Builds the paginated Users and Vhosts lists of the Access page."""
 
 from __future__ import annotations
 

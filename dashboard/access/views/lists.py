@@ -1,4 +1,4 @@
-"""Views for the Users and Vhosts tabs of the Access page, and for each broker's summary row on /access."""
+"""Views for the Users and Vhosts lists of the Access page, and for each broker's summary row on /access."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dashboard.accounts.rights import get_request_rights
 @require_safe
 def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the broker's users."""
-    access = get_access_or_error_page(request, broker_id, "users")
+    access = get_access_or_error_page(request, broker_id, "permissions")
     if isinstance(access, HttpResponse):
         return access
     findings = get_security_findings_if_ready(access, request.GET.get("vhost", ""))
@@ -37,7 +37,7 @@ def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def vhost_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List all vhosts of the broker, even if one is selected in the URL."""
-    access = get_access_or_error_page(request, broker_id, "vhosts")
+    access = get_access_or_error_page(request, broker_id, "permissions")
     if isinstance(access, HttpResponse):
         return access
     findings = get_security_findings_if_ready(access, "")

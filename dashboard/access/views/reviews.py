@@ -17,6 +17,8 @@ from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.trials.lifecycle import select_running_trials
+from brokers.large_tables import match_unindexed
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import BrokerObject
 from brokers.reviews.decisions import hash_entries
@@ -27,6 +29,8 @@ from brokers.text.wording import format_quantity, format_truncated_list
 from dashboard.access.actions import reviews as acting
 from dashboard.access.actions.reviews import ReviewRefusedError
 from dashboard.access.forms.reviews import DecisionForm, RemainingDecisionsForm, StartReviewForm
+from dashboard.access.queries.edits.plan import format_plan_title
+from dashboard.access.queries.edits.trial import summarize_trial
 from dashboard.access.queries.reviews.report import list_refusals_after_changes
 from dashboard.access.queries.reviews.report_members import read_review_members
 from dashboard.access.queries.reviews.report_summary import describe_observed_time
@@ -58,7 +62,7 @@ _dialog = require_http_methods(["GET", "POST"])
 
 @require_safe
 def list_reviews(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """List the access reviews that cover the selected vhost."""
+    """List the access reviews that cover the selected vhost. Operators of the broker also see its running trials."""
     rights = get_request_rights(request)
     broker = get_reviewable_broker(rights, broker_id)
     reviews = list_visible_reviews(rights, broker, remove_nul_characters(request.GET.get("vhost", "")))
@@ -71,6 +75,9 @@ def list_reviews(request: HttpRequest, broker_id: int) -> HttpResponse:
         "may_edit": rights.has_role(Role.ADMINISTRATOR, broker_id),
         "has_history": rights.has_role(Role.OPERATOR, broker_id),
     }
+    if context["has_history"]:
+        trials = select_running_trials().filter(match_unindexed("plan__broker", broker.pk))
+        context["trials"] = [(format_plan_title(trial.plan), summarize_trial(trial)) for trial in trials]
     return render(request, "access/reviews/list.html", context)
 
 

@@ -7,28 +7,18 @@ from http import HTTPStatus
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import select_running_trials
-from brokers.large_tables import match_unindexed
 from dashboard.access.actions import trials as acting
-from dashboard.access.queries.edits.plan import format_plan_title
 from dashboard.access.queries.edits.trial import get_running_trial_or_404, summarize_trial
 from dashboard.access.views.edits import render_plan
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role, get_request_rights
-
-
-@require_safe
-def list_trials(request: HttpRequest, broker_id: int) -> HttpResponse:
-    broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
-    trials = select_running_trials().filter(match_unindexed("plan__broker", broker.pk))
-    rows = [(format_plan_title(trial.plan), summarize_trial(trial)) for trial in trials]
-    return render(request, "access/edits/trials.html", {"broker": broker, "rows": rows})
 
 
 @require_safe
@@ -46,7 +36,7 @@ def show_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpRespo
     if trial := Trial.objects.filter(plan__broker=broker, pk=trial_id).first():
         return render_plan(request, trial.plan)
     messages.info(request, f"Trial {trial_id} isn’t running.")
-    return redirect("pages:access_trials", broker.pk)
+    return _redirect_to_trial_list(broker.pk)
 
 
 @require_POST
@@ -66,7 +56,7 @@ def allow_operation(request: HttpRequest, broker_id: int, trial_id: int) -> Http
     try:
         if acting.allow_operation(get_request_actor(request), trial, key, with_configure=with_configure) is None:
             messages.success(request, "The user keeps its access. No changes are left, so the trial has ended.")
-            return redirect("pages:access_trials", broker_id)
+            return _redirect_to_trial_list(broker_id)
         also = ", and declaring it" if with_configure else ""
         messages.success(request, f"The plan now allows the user’s listed operations on this object{also}.")
     except ActionRefusedError as error:
@@ -92,6 +82,10 @@ def stop_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpRespo
     return redirect("pages:access_plan", broker_id, trial.plan_id)
 
 
+def _redirect_to_trial_list(broker_id: int) -> HttpResponse:
+    return redirect(reverse("pages:access_reviews", args=[broker_id], fragment="trials"))
+
+
 def _get_editable_trial(request: HttpRequest, broker_id: int, trial_id: int) -> Trial:
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     return get_running_trial_or_404(broker, trial_id)
@@ -100,7 +94,6 @@ def _get_editable_trial(request: HttpRequest, broker_id: int, trial_id: int) -> 
 _TRIAL = "brokers/<id:broker_id>/access/trials/<id:trial_id>"
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/access/plans/<id:plan_id>/trial", start_trial, name="access_trial_start"),
-    path("brokers/<id:broker_id>/access/trials", list_trials, name="access_trials"),
     path(_TRIAL, show_trial, name="access_trial"),
     path(f"{_TRIAL}/allow", allow_operation, name="access_trial_allow"),
     path(f"{_TRIAL}/refresh", refresh_trial, name="access_trial_refresh"),

@@ -25,6 +25,7 @@ from dashboard.accounts.grant_labels import describe_grant, describe_role
 from dashboard.accounts.guards import require_global_admin
 from dashboard.accounts.models import ApiToken, Grant, Role, User
 from dashboard.accounts.views.member_credentials import render_invitation_link_page, render_temporary_password_page
+from dashboard.accounts.views.sso import build_sso_context
 
 PER_PAGE = 100
 # Members who never signed in sort as the least recent. Databases differ in their default order for nulls.
@@ -59,9 +60,8 @@ def user_list(request: HttpRequest) -> HttpResponse:
         {"person": person, "grants": [describe_grant(grant) for grant in person.grants.all()]}
         for person in page.object_list
     ]
-    return render(
-        request, "accounts/members/list.html", {"listed": listed, "page": page, "wanted": search, "sort": sort}
-    )
+    context = {"listed": listed, "page": page, "wanted": search, "sort": sort}
+    return render(request, "accounts/members/list.html", context | build_sso_context(request))
 
 
 @require_global_admin

@@ -1,4 +1,4 @@
-"""Settings › Single sign-on: the configuration, the group mappings, and a preview of the access that they grant."""
+"""Single sign-on settings: the configuration, the group mappings, and a preview of the access that they grant."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods, require_safe
+from django.views.decorators.http import require_http_methods
 
 from brokers.teams.models import Team
 from dashboard.accounts.actions import sso as acting
@@ -27,10 +27,8 @@ from dashboard.accounts.sso.oidc import OidcClient, build_redirect_uri
 _SUGGESTED_GROUPS = 500
 
 
-@require_global_admin
-@require_safe
-def sso_settings_page(request: HttpRequest) -> HttpResponse:
-    """Show the single sign-on settings.
+def build_sso_context(request: HttpRequest) -> dict[str, Any]:
+    """Return the context for the single sign-on part of the Members page.
 
     If the query string names a member or a list of groups, also preview the roles that signing in would grant.
     """
@@ -38,7 +36,7 @@ def sso_settings_page(request: HttpRequest) -> HttpResponse:
     form = PreviewForm(request.GET if {"member", "groups"} & request.GET.keys() else None)
     current = Identity.objects.exclude(issuer=PROXY_ISSUER).filter(user__is_active=True, revoked=False)
     failing = current.exclude(check_error="")
-    context = {
+    return {
         "sso": sso,
         "max_age_hours": round(sso.max_age.total_seconds() / 3600),
         "recheck_minutes": round(sso.oidc.recheck_interval.total_seconds() / 60) if sso.oidc else 0,
@@ -55,7 +53,6 @@ def sso_settings_page(request: HttpRequest) -> HttpResponse:
         "form": form,
         "preview": _build_group_mapping_preview(form) if form.is_valid() else None,
     }
-    return render(request, "accounts/sso/settings.html", context)
 
 
 @require_global_admin
@@ -74,7 +71,7 @@ def check_identity_provider(request: HttpRequest) -> HttpResponse:
                 f"Connected to {client.issuer}. Warren requests these scopes: {scopes}. "
                 "To test the client ID and secret, sign in through the provider.",
             )
-    return redirect("pages:sso")
+    return redirect(reverse("pages:users", fragment="sso"))
 
 
 @require_global_admin
@@ -86,7 +83,7 @@ def add_group_mapping(request: HttpRequest, *, to_team: bool = False) -> HttpRes
         mapping = form.build_mapping()
         acting.save_mapping(get_request_actor(request), mapping)
         messages.success(request, f"Mapped the group “{mapping.group}” to {mappings.describe_mapping(mapping)}.")
-        return redirect("pages:sso")
+        return redirect(reverse("pages:users", fragment="sso"))
     known = sorted(name for name, _ in _count_group_members().most_common(_SUGGESTED_GROUPS))
     context = {"form": form, "to_team": to_team, "known_groups": known, "matches": None}
     return render(request, "accounts/sso/mapping_form.html", context, status=422 if form.errors else 200)
@@ -100,7 +97,7 @@ def delete_group_mapping(request: HttpRequest, pk: int) -> HttpResponse:
     if request.method == "POST":
         acting.delete_mapping(get_request_actor(request), mapping)
         messages.success(request, f"Deleted the mapping for the group “{mapping.group}”.")
-        return redirect("pages:sso")
+        return redirect(reverse("pages:users", fragment="sso"))
     others = set(GroupMapping.objects.exclude(pk=pk).exclude(role="").values_list("group", flat=True))
     members = {
         user: groups for user, groups in Identity.objects.values_list("user", "groups") if mapping.group in groups
@@ -131,7 +128,6 @@ def _build_group_mapping_preview(form: PreviewForm) -> dict[str, Any]:
 
 
 urlpatterns: list[URLPattern] = [
-    path("settings/sso", sso_settings_page, name="sso"),
     path("settings/sso/check", check_identity_provider, name="sso_check"),
     path("settings/sso/roles/add", add_group_mapping, name="sso_add_role"),
     path("settings/sso/teams/add", add_group_mapping, {"to_team": True}, name="sso_add_team"),

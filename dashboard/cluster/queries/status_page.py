@@ -1,4 +1,4 @@
-"""Builds the Status page: Warren's own health, followed by the state and cost of polling."""
+"""Builds the status in Settings › Brokers: Warren's own health, followed by the state and cost of polling."""
 
 from __future__ import annotations
 

@@ -1,12 +1,11 @@
-"""The pages under /settings/brokers, which add, edit, test, pause and remove brokers.
+"""The pages under /settings/brokers, which list, add, edit, test, pause and remove brokers.
 
-Adding or removing a broker requires the administrator role on all brokers. The other actions require it only on that
+Adding or removing a broker requires the administrator role on all brokers. Other changes require it only on that
 broker.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from django.contrib import messages
@@ -18,51 +17,42 @@ from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
-from brokers.collect.state import get_broker_state
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
-from dashboard.accounts.guards import RefusedError, get_broker_and_require_role, get_broker_or_404, require_role
+from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.actions import brokers as acting
 from dashboard.cluster.actions.connection_test import SignInResult, summarize_connection_test
 from dashboard.cluster.forms.broker import BrokerForm
-from dashboard.cluster.queries.collector.page import STATES
+from dashboard.cluster.queries.status_page import build_status_page
 from dashboard.common.confirmations.allowance import MoreThanConfirmedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
-from dashboard.common.process_checks.redis_status import add_redis_cause
-from dashboard.core.cells import Cell
 from dashboard.core.responses import redirect_with_full_page_load
 
 _any_method = require_http_methods(["GET", "POST"])
 _secret = sensitive_post_parameters(*SECRETS)
 
 
-@dataclass(frozen=True, slots=True)
-class BrokerRow:
-    """A row in the broker list."""
-
-    broker: Broker
-    state: Cell
-    reason: str
-
-
 @require_safe
 def broker_list(request: HttpRequest) -> HttpResponse:
-    """List the brokers that the user administers."""
+    """Show Warren's status, and the brokers that the user can see in full. Only administrators see their settings."""
     rights = get_request_rights(request)
-    now_ms = clock.now_ms()
-    listed = []
-    for broker in Broker.objects.select_related("poll_state").order_by("name"):
-        if rights.has_role(Role.ADMINISTRATOR, broker.id):
-            state = add_redis_cause(get_broker_state(broker, now_ms))
-            word, icon = STATES[state.condition]
-            listed.append(BrokerRow(broker, Cell(text=word, state=icon), f"{state.reason} {state.remedy}".strip()))
-    if not listed and not rights.is_global_admin:
-        raise RefusedError("This page requires the administrator role on at least one broker.")
-    return render(request, "cluster/broker_settings.html", {"listed": listed, "may_add": rights.is_global_admin})
+    page = build_status_page(rights, clock.now_ms())
+    rows = page.collector.brokers
+    administered = Broker.objects.in_bulk([row.id for row in rows if rights.has_role(Role.ADMINISTRATOR, row.id)])
+    context = {
+        "page": page,
+        "collector": page.collector,
+        "live": page.cells,
+        "listed": [(row, administered.get(row.id)) for row in rows],
+        "may_edit": bool(administered),
+        "may_add": rights.is_global_admin,
+        "rights": rights,
+    }
+    return render(request, "cluster/broker_settings.html", context)
 
 
 @_secret

@@ -22,6 +22,15 @@ def _reverse_url_with_cache(url_name: str, *args: int | str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class Part:
+    """A part of a page that the command palette finds by name. `anchor` is its element's ID."""
+
+    label: str
+    anchor: str
+    allowed: Callable[[Rights, int], bool] | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Page:
     """A page in the menu.
 
@@ -42,6 +51,17 @@ class Page:
     scope_in_query: bool = False
     # The manual's page, if it isn't the section's.
     manual: str = ""
+    # The label of the page whose tab this page shares. A switch leads from one to the other.
+    view_of: str = ""
+    # False for a page that is opened by a form, such as search results.
+    has_tab: bool = True
+    parts: tuple[Part, ...] = ()
+    # The key after `g`, for a page that has a shortcut but no sidebar entry.
+    key: str = ""
+
+    @property
+    def tab(self) -> str:
+        return self.view_of or self.label
 
     def build_url(self, scope: Scope) -> str:
         """Return the page's URL for the selected broker and vhost."""

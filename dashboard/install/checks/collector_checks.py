@@ -21,5 +21,5 @@ def check_storage() -> Finding:
 def check_collector() -> Finding:
     states = [get_broker_state(broker, clock.now_ms()) for broker in Broker.objects.select_related("poll_state")]
     status, _ = describe_collector_status(states, max((state.since_ms or 0 for state in states), default=0))
-    remedy = "See the Status page." if any(state.collector_stopped for state in states) else ""
+    remedy = "See Settings › Brokers." if any(state.collector_stopped for state in states) else ""
     return Finding("Collector", f"Collector: {status.text.lower()}.", remedy)

@@ -88,7 +88,7 @@ CHECKS = (
         "redis",
         "dashboard.common.process_checks.redis_status.check_redis_without_blocking",
         warns=Stage.WEB_PROBE,
-        public=("Redis is responding.", "Redis is unavailable. See the Status page."),
+        public=("Redis is responding.", "Redis is unavailable. See Settings › Brokers."),
     ),
     Check(
         "redis certificate",

@@ -36,6 +36,6 @@ def check_system_status() -> Iterator[Finding]:
             yield Finding(
                 line.name,
                 escape_for_terminal(f"{line.text} {line.error}".strip()),
-                "See Settings › Status." if line.is_failing else "",
+                "See Settings › Brokers." if line.is_failing else "",
                 is_warning=True,
             )

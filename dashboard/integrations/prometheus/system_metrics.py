@@ -1,4 +1,4 @@
-"""Exports the facts of the Status page to Prometheus."""
+"""Exports Warren's own status to Prometheus."""
 
 from __future__ import annotations
 

@@ -71,4 +71,4 @@ class Command(WarrenCommand):
             else:
                 backup_results.record_backup_success(backup_results.WARREN_DATA)
         except Error as failure:
-            self.write_note_to_stderr(f"Could not record the result for the Status page. {describe_error(failure)}")
+            self.write_note_to_stderr(f"Could not record the result for Settings › Brokers. {describe_error(failure)}")

@@ -27,4 +27,4 @@ class Command(WarrenCommand):
             raise CommandError(error.detail) from error
         self.stdout.write("Compacted the database.")
         if count := get_unconverted_rows().count():
-            self.stdout.write(f"Not encrypted yet: {format_message_count(count)}. See Settings › Message storage.")
+            self.stdout.write(f"Not encrypted yet: {format_message_count(count)}. See Settings › Messages.")

@@ -1,4 +1,4 @@
-"""The settings page for automatic scans and collecting, and the dialog that asks how to follow queues."""
+"""The settings for automatic scans and collecting, and the dialog that asks how to follow queues."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods, require_safe
+from django.views.decorators.http import require_http_methods
 
 from brokers.auto_scans.models import AutoScanRule, FollowMode
 from brokers.auto_scans.preview import QueueKey, QueuePreview
@@ -33,19 +33,16 @@ from dashboard.messages.forms.auto_scans import AutoScanRuleForm
 from dashboard.messages.queries.auto_scans import list_covered_queues
 
 
-@require_safe
-@require_global_admin
-def auto_scans_page(request: HttpRequest) -> HttpResponse:
-    """List the rules and the queues that they cover."""
+def build_auto_scans_context(request: HttpRequest) -> dict[str, Any]:
+    """Return the rules and the queues that they cover."""
     covered = list_covered_queues()
     waiting = Counter(queue.status.unconfirmed_rule for queue in covered)
-    context = {
-        "rules": [
+    return {
+        "scan_rules": [
             (rule, waiting[rule], _build_change_url(rule)) for rule in AutoScanRule.objects.select_related("broker")
         ],
         "queues": Paginator(covered, 50).get_page(request.GET.get("page")),
     }
-    return render(request, "messages/auto_scans/settings.html", context)
 
 
 @require_http_methods(["GET", "POST"])
@@ -100,7 +97,7 @@ def _build_change_url(rule: AutoScanRule) -> str:
 
 
 def _get_next_url(request: HttpRequest) -> str:
-    return sanitize_local_path(request.GET.get("next", "")) or reverse("pages:auto_scans")
+    return sanitize_local_path(request.GET.get("next", "")) or reverse("pages:message_settings", fragment="scans")
 
 
 def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem: str = "") -> HttpResponse:
@@ -183,7 +180,6 @@ def _name_queues(keys: list[QueueKey]) -> str:
 
 
 urlpatterns: list[URLPattern] = [
-    path("settings/automatic-scans", auto_scans_page, name="auto_scans"),
     path("settings/automatic-scans/add", add_rule, name="auto_scans_add"),
     path("settings/automatic-scans/<id:rule_id>/delete", delete_rule, name="auto_scans_delete"),
 ]

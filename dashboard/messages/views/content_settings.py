@@ -1,4 +1,4 @@
-"""The settings pages for masking and decoding message contents."""
+"""The settings for masking and decoding message contents."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from django.contrib import messages
 from django.forms.models import model_to_dict
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
@@ -37,13 +37,14 @@ from dashboard.messages.queries.message_view import render_body
 _get_or_post = require_http_methods(["GET", "POST"])
 
 
-@_get_or_post
-@require_global_admin
-def masking_page(request: HttpRequest) -> HttpResponse:
-    """List the masking rules. On POST, try them on a sample message."""
-    form = MaskingTestForm(_get_post_data(request))
+def build_masking_context(form: MaskingTestForm) -> dict[str, Any]:
+    """Return the masking rules, and their effect on the form's sample message."""
     rules = [(rule, acting.describe_masking_rule(rule.kind, rule.pattern)) for rule in MaskingRule.objects.all()]
-    context: dict[str, Any] = {"rules": rules, "form": form, "missing": acting.list_missing_recommended_rules()}
+    context: dict[str, Any] = {
+        "masking_rules": rules,
+        "masking_form": form,
+        "missing": acting.list_missing_recommended_rules(),
+    }
     if form.is_valid():
         content = load_content_reader().read(RawMessage(b"", b"", body=form.cleaned_data["sample"].encode()))
         context["result"] = {
@@ -51,7 +52,7 @@ def masking_page(request: HttpRequest) -> HttpResponse:
             "count": content.masked_value_count,
             "note": content.body.remark,
         }
-    return render(request, "messages/content/masking.html", context)
+    return context
 
 
 @_get_or_post
@@ -62,7 +63,7 @@ def add_masking_rule(request: HttpRequest) -> HttpResponse:
         form, lambda: acting.add_masking_rule(get_request_actor(request), **form.cleaned_data)
     ):
         messages.success(request, "Added the masking rule.")
-        return redirect("pages:masking")
+        return redirect(_build_settings_url("masking"))
     return _render_form(request, "messages/content/add_masking_rule.html", form)
 
 
@@ -73,7 +74,7 @@ def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
     if request.method == "POST":
         count = acting.add_recommended_rules(get_request_actor(request))
         messages.success(request, f"Added {count} masking {pluralize('rule', count)}.")
-        return redirect("pages:masking")
+        return redirect(_build_settings_url("masking"))
     missing = acting.list_missing_recommended_rules()
     context = {
         "count": len(missing),
@@ -92,23 +93,19 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
         "masking rule",
         acting.describe_masking_rule(rule.kind, rule.pattern),
         "Everyone who can peek at messages will see these values, unless another masking rule hides them.",
-        "pages:masking",
+        _build_settings_url("masking"),
         lambda: acting.delete_masking_rule(get_request_actor(request), rule),
     )
 
 
-@_get_or_post
-@require_global_admin
-def decoding_page(request: HttpRequest) -> HttpResponse:
-    """List the schemas, decoding rules and failure mappings, and show the trace link."""
+def build_decoding_context() -> dict[str, Any]:
     rules = DecodingRule.objects.select_related("schema").defer("schema__content", "schema__types")
-    context = {
+    return {
         "schemas": BodySchema.objects.defer("content"),
         "trace_url_template": load_trace_url_template(),
         "mappings": FailureMapping.objects.all(),
-        "rules": sorted(rules, key=lambda rule: DecodingRule.Match.values.index(rule.match)),
+        "decoding_rules": sorted(rules, key=lambda rule: DecodingRule.Match.values.index(rule.match)),
     }
-    return render(request, "messages/content/decoding.html", context)
 
 
 @_get_or_post
@@ -120,7 +117,7 @@ def upload_schema(request: HttpRequest) -> HttpResponse:
         form, lambda: acting.save_schema(get_request_actor(request), form.schema_name, form.cleaned_data["files"])
     ):
         messages.success(request, f"Saved the schema “{form.schema_name}”.")
-        return redirect("pages:decoding")
+        return redirect(_build_settings_url("decoding"))
     return _render_form(request, "messages/content/upload_schema.html", form)
 
 
@@ -133,7 +130,7 @@ def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
         "schema",
         schema.name,
         "Warren will no longer show field names for this schema’s messages.",
-        "pages:decoding",
+        _build_settings_url("decoding"),
         lambda: acting.delete_schema(get_request_actor(request), schema),
     )
 
@@ -149,7 +146,7 @@ def add_decoding_rule(request: HttpRequest) -> HttpResponse:
 
     if _run_action_if_form_is_valid(form, add_rule):
         messages.success(request, "Added the decoding rule.")
-        return redirect("pages:decoding")
+        return redirect(_build_settings_url("decoding"))
     return _render_form(request, "messages/content/add_decoding_rule.html", form)
 
 
@@ -162,7 +159,7 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
         "decoding rule",
         rule.pattern,
         "Warren may no longer be able to decode the messages that match this rule.",
-        "pages:decoding",
+        _build_settings_url("decoding"),
         lambda: acting.delete_decoding_rule(get_request_actor(request), rule),
     )
 
@@ -180,7 +177,7 @@ def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) ->
 
     if _run_action_if_form_is_valid(form, save_mapping):
         messages.success(request, "Saved the failure mapping.")
-        return redirect("pages:decoding")
+        return redirect(_build_settings_url("decoding"))
     return _render_form(request, "messages/content/failure_mapping.html", form)
 
 
@@ -193,7 +190,7 @@ def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpRespons
         "failure mapping",
         mapping.pattern,
         "Warren will no longer use these fields to group and replay messages.",
-        "pages:decoding",
+        _build_settings_url("decoding"),
         lambda: acting.delete_failure_mapping(get_request_actor(request), mapping),
     )
 
@@ -207,8 +204,12 @@ def edit_trace_link(request: HttpRequest) -> HttpResponse:
     ):
         verb = "Saved" if form.cleaned_data["url_template"] else "Removed"
         messages.success(request, f"{verb} the trace link.")
-        return redirect("pages:decoding")
+        return redirect(_build_settings_url("decoding"))
     return _render_form(request, "messages/content/trace_link.html", form)
+
+
+def _build_settings_url(anchor: str) -> str:
+    return reverse("pages:message_settings", fragment=anchor)
 
 
 def _get_post_data(request: HttpRequest) -> Any:
@@ -231,7 +232,7 @@ def _render_form(request: HttpRequest, template: str, form: Form) -> HttpRespons
 
 
 def _confirm_delete(
-    request: HttpRequest, noun: str, name: str, effect: str, page: str, delete: Callable[[], None]
+    request: HttpRequest, noun: str, name: str, effect: str, back: str, delete: Callable[[], None]
 ) -> HttpResponse:
     problem = ""
     if request.method == "POST":
@@ -241,18 +242,16 @@ def _confirm_delete(
             problem = str(error)
         else:
             messages.success(request, f"Deleted the {noun} “{name}”.")
-            return redirect(page)
-    context = {"noun": noun, "name": name, "effect": effect, "back": page, "problem": problem}
+            return redirect(back)
+    context = {"noun": noun, "name": name, "effect": effect, "back": back, "problem": problem}
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "messages/content/delete.html", context, status=status)
 
 
 urlpatterns: list[URLPattern] = [
-    path("settings/masking", masking_page, name="masking"),
     path("settings/masking/add", add_masking_rule, name="masking_add"),
     path("settings/masking/recommended", add_recommended_masking_rules, name="masking_recommended"),
     path("settings/masking/<id:rule_id>/delete", delete_masking_rule, name="masking_delete"),
-    path("settings/decoding", decoding_page, name="decoding"),
     path("settings/decoding/schemas/upload", upload_schema, name="decoding_upload"),
     path("settings/decoding/schemas/<id:schema_id>/delete", delete_schema, name="decoding_delete_schema"),
     path("settings/decoding/rules/add", add_decoding_rule, name="decoding_add"),

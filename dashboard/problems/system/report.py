@@ -1,4 +1,4 @@
-"""Describes Warren's own health in words, for the Status page and `doctor`."""
+"""Describes Warren's own health in words, for Settings › Brokers and `doctor`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The facts about Warren's own health that the Status page, /metrics, `doctor` and the heartbeat share."""
+"""The facts about Warren's own health that Settings › Brokers, /metrics, `doctor` and the heartbeat share."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def acknowledge(request: HttpRequest, problem_id: int) -> HttpResponse:
             acknowledge_system_problem(get_request_actor(request), problem)
     except ActionRefusedError as error:
         messages.info(request, str(error))
-    return redirect(sanitize_local_path(request.POST.get("back", "")) or reverse("pages:status"))
+    return redirect(sanitize_local_path(request.POST.get("back", "")) or reverse("pages:brokers", fragment="status"))
 
 
 urlpatterns: list[URLPattern] = [

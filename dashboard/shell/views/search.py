@@ -26,6 +26,8 @@ _KEYWORDS = {
     "Policies": "policy",
     "Access": "permissions users vhosts",
     "Charts": "metrics graphs",
+    "Status": "collector polling health",
+    "Single sign-on": "sso oidc",
     "Members": "users roles",
     "Notifications": "channels slack email webhook",
     "Audit log": "activity changes",
@@ -59,6 +61,7 @@ def command_palette_results_view(request: HttpRequest) -> HttpResponse:
             "Account › Sign-in security", reverse("pages:security"), "user", keywords="2fa mfa passkey sessions"
         ),
         PaletteEntry("Account › API tokens", reverse("accounts:tokens"), "key"),
+        PaletteEntry("Help", reverse("pages:manual"), "help", keywords="manual documentation"),
     ]
     if getattr(request.user, "is_local", False):
         pages.append(PaletteEntry("Account › Change password", reverse("accounts:password"), "lock"))

@@ -1,4 +1,4 @@
-"""Settings › Teams: the list, one team, and the dialogs that edit a team."""
+"""Settings › Members › Teams: the list, one team, and the dialogs that edit a team."""
 
 from __future__ import annotations
 

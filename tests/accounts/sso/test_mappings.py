@@ -19,16 +19,16 @@ pytestmark = pytest.mark.django_db
 def test_page_saves_previews_and_deletes_mappings():
     shop, team = make_broker("shop"), Team.objects.create(name="Payments")
     client = signed_in(make_user("root", Role.ADMINISTRATOR))
-    form = Page.open(client, "/settings/sso").follow("Map group to role…")
+    form = Page.open(client, "/settings/members").follow("Map group to role…")
     assert "Enter a group." in form.press("Save mapping", group=" ").text
     page = form.press("Save mapping", group="pay", role="operator", broker=shop.pk, vhost_pattern="p-*", may="replay")
     page.follow("Map group to team…").press("Save mapping", group="pay", team=team.pk)
     mara = get_or_create_authorized_member(Profile("https://id.example.org", "u1", "mara", ("pay", "<b>")))
 
-    text = Page.open(client, "/settings/sso", member="mara").text
+    text = Page.open(client, "/settings/members", member="mara").text
     assert "Operator on shop, vhosts p-* (can replay messages) From the group pay Team Payments" in text
     assert "Groups without a mapping: <b>" in text
-    text = Page.open(client, "/settings/sso", groups="PAY\nother").text
+    text = Page.open(client, "/settings/members", groups="PAY\nother").text
     assert "This user can't sign in" in text
     assert "“PAY” doesn't match “pay”" in text
     assert "From the group pay" in Page.open(client, f"/settings/members/{mara.pk}").text

@@ -185,7 +185,7 @@ def test_access_survives_a_short_provider_outage(provider, settings):
     settings.WARREN_SSO = load_sso_settings(provider.environment | closed)
     recheck_after(hours=23)
     assert (is_signed_in(client), get_token_status(token)) == (True, 200)
-    page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), "/settings/sso")
+    page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), "/settings/members")
     assert "Warren can't verify 1 member. The identity provider at 127.0.0.1" in page.text
 
     epoch = get_rights_epoch()
@@ -213,7 +213,7 @@ def test_member_without_refresh_token_must_sign_in_again(provider, settings):
     client, token = sign_in().client, create_api_token("mara")
     assert (
         "no refresh token for 1 member."
-        in Page.open(signed_in(make_user("a", Role.ADMINISTRATOR)), "/settings/sso").text
+        in Page.open(signed_in(make_user("a", Role.ADMINISTRATOR)), "/settings/members").text
     )
     recheck_after(hours=25)
     refused = Client().get("/api/v1/tokens", headers={"Authorization": f"Bearer {token}"})

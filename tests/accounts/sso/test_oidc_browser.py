@@ -40,14 +40,14 @@ def test_single_sign_on_works_and_explains_its_failures(provider, make_dashboard
         return page
 
     # The provider is down, and the local administrator still signs in.
-    admin.goto(f"{warren.url}/settings/sso")
+    admin.goto(f"{warren.url}/settings/members")
     admin.get_by_role("link", name="Sign in with Acme ID").click()
     expect(admin.get_by_role("alert")).to_contain_text(f"provider at 127.0.0.1:{provider.port} is not responding")
     admin.get_by_text("Sign in as a local administrator").click()
     admin.fill("[name=username]", "admin")
     admin.fill("[name=password]", warren.password)
     admin.keyboard.press("Enter")
-    admin.wait_for_url(f"{warren.url}/settings/sso")
+    admin.wait_for_url(f"{warren.url}/settings/members")
     for group, role in (("staff", "viewer"), ("sre", "operator")):
         admin.get_by_role("link", name="Map group to role…").click()
         admin.locator("[name=group]").fill(group)

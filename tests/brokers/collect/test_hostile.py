@@ -80,7 +80,7 @@ def build_management_routes(*ports: int, nodes: tuple[str, ...] = ("a@127.0.0.1"
 def fetch_collector_page() -> str:
     client = Client()
     client.force_login(make_user(None, Role.VIEWER))
-    answer = client.get("/settings/collector")
+    answer = client.get("/settings/brokers")
     assert answer.status_code == 200
     return read_html(answer)
 
@@ -109,7 +109,7 @@ def test_impossible_values_do_not_break_pages(
     client = Client()
     client.force_login(make_user("mara", Role.ADMINISTRATOR))
     queue = "vhost=%2F&name=orders"
-    for path in ("/", "/queues", f"/brokers/{row.pk}", f"/brokers/{row.pk}/queue?{queue}", "/settings/collector"):
+    for path in ("/", "/queues", f"/brokers/{row.pk}", f"/brokers/{row.pk}/queue?{queue}", "/settings/brokers"):
         assert client.get(path).status_code == 200, path
     for path in ("/metrics", f"/api/v1/brokers/{row.pk}", f"/api/v1/brokers/{row.pk}/queues"):
         answer = client.get(path)

@@ -16,7 +16,7 @@ SLOW_MS = 150_000
 def test_collector_page_works_on_a_phone(page: Page, shop_dashboard: DashboardServer) -> None:
     sign_in_page(page, shop_dashboard)
     page.set_viewport_size({"width": 360, "height": 740})
-    page.goto(f"{shop_dashboard.url}/settings/collector")
+    page.goto(f"{shop_dashboard.url}/settings/brokers")
     cost = page.locator("[data-live$='.poll.cost']:visible")
     expect(cost).to_contain_text("of a broker CPU", timeout=SLOW_MS)
     call = page.locator("code.q", has_text="/metrics/detailed").first

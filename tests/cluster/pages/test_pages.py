@@ -65,9 +65,7 @@ def fail(broker: Broker) -> None:
     )
 
 
-@pytest.mark.parametrize(
-    "path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/collector", "/settings/brokers"]
-)
+@pytest.mark.parametrize("path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/brokers"])
 def test_pages_render_for_reachable_and_unreachable_brokers(path: str) -> None:
     broker = polled()
     client = signed_in(make_user("admin", Role.ADMINISTRATOR))
@@ -79,7 +77,7 @@ def test_pages_render_for_reachable_and_unreachable_brokers(path: str) -> None:
     assert f"Connection refused on {HOST}:15672." in silent
 
 
-@pytest.mark.parametrize("path", ["/", "/brokers/{id}?vhost=mine", "/problems", "/settings/collector"])
+@pytest.mark.parametrize("path", ["/", "/brokers/{id}?vhost=mine", "/problems", "/settings/brokers"])
 @pytest.mark.parametrize("down", [False, True])
 def test_pages_leak_nothing_to_a_vhost_viewer(path: str, down: bool) -> None:
     broker, other = polled(), polled("other-broker")
@@ -107,7 +105,7 @@ def test_vhost_with_a_down_queue_shows_a_problem() -> None:
 def test_vhost_viewer_sees_a_note_about_hidden_data() -> None:
     broker = polled()
     limited = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
-    text = read_html(limited.get("/settings/collector"))
+    text = read_html(limited.get("/settings/brokers"))
     assert "1 broker is hidden because your access is limited to some vhosts." in text
     assert "Polling details require access to all" in text
     assert "Add a broker to start polling." not in text
@@ -132,12 +130,10 @@ def test_pages_render_before_the_first_poll() -> None:
     client = signed_in(make_user("a", Role.ADMINISTRATOR))
     assert "fresh" in read_html(client.get("/"))
     assert client.get(f"/brokers/{broker.pk}").status_code == 200
-    assert client.get("/settings/collector").status_code == 200
+    assert client.get("/settings/brokers").status_code == 200
 
 
-@pytest.mark.parametrize(
-    "path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/collector", "/settings/brokers"]
-)
+@pytest.mark.parametrize("path", ["/", "/problems", "/brokers/{id}/cluster", "/settings/brokers"])
 def test_pages_escape_every_name(path: str) -> None:
     broker = polled(HOSTILE[:40], (HOSTILE, "/"))
     fail(broker)
@@ -174,7 +170,7 @@ def test_poll_now_button_is_hidden_from_viewers() -> None:
     assert "Poll now" in operator
 
 
-@pytest.mark.parametrize(("path", "most"), [("/", 24), ("/brokers/{id}/cluster", 29), ("/settings/collector", 1)])
+@pytest.mark.parametrize(("path", "most"), [("/", 24), ("/brokers/{id}/cluster", 29), ("/settings/brokers", 1)])
 @pytest.mark.usefixtures("without_problem_badge")
 def test_query_count_does_not_grow_with_vhosts(path: str, most: int) -> None:
     brokers = [polled(f"broker-{number}", tuple(f"v{one}" for one in range(1 + 5 * number))) for number in range(3)]

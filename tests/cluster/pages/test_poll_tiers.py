@@ -59,7 +59,7 @@ def test_collector_page_has_a_row_per_metric_group() -> None:
     )
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    page = read_html(client.get("/settings/collector"))
+    page = read_html(client.get("/settings/brokers"))
     assert f'data-live="b.{broker.pk}.poll.tier.depth.every"' in page
     assert "Capacity, bytes, memory" in page
     assert "of a broker CPU" in page

@@ -107,7 +107,6 @@ def test_credentials_never_reach_responses_logs_or_files(
             "/settings/brokers",
             own,
             f"{own}/remove",
-            "/settings/collector",
             "/settings/audit",
             "/metrics",
         ):

@@ -90,7 +90,7 @@ def test_pages_explain_full_disk_and_its_remedy(client: Client) -> None:
     fleet = read_html(client.get("/"))
     assert "Warren’s disk is full, so shop is not being polled" in fleet
     assert "5 MiB free" in fleet
-    collector = read_html(client.get("/settings/collector"))
+    collector = read_html(client.get("/settings/brokers"))
     assert "Disk full" in collector
     assert "Free up disk space" in collector
     checks = {check["name"]: check for check in client.get("/readyz").json()["checks"]}

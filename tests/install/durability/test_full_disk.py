@@ -91,7 +91,7 @@ def test_polling_pauses_while_the_disk_is_full(
         lambda: "disk is full" in session.get(f"{server.url}/", timeout=20).text, 60, "the fleet says so", tail_log
     )
     stopped = list_snapshot_times(data_dir, "watched")
-    collector = session.get(f"{server.url}/settings/collector", timeout=20).text
+    collector = session.get(f"{server.url}/settings/brokers", timeout=20).text
     assert "Disk full" in collector
     assert f"the disk for {data_dir} is nearly full" in collector
     checks = {one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=10).json()["checks"]}

@@ -87,7 +87,7 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
     collect_now(site.broker)
     site.run_due_scans()
     assert (site.count(QUEUE)[0], site.count("later.dlq")[0]) == (0, 2)
-    page = Page.open(client_of(admin), "/settings/automatic-scans")
+    page = Page.open(client_of(admin), "/settings/messages")
     assert "1 queue waiting for confirmation" in page.text
     open_dialog(site, admin, "later.dlq").press("Start collecting")
     collect_now(site.broker)
@@ -99,7 +99,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
     for name in ("a,b.dlq", "audit.dlq", "other.dlq"):
         site.declare(name, 2)
     site.poll()
-    api, settings = make_api_client(admin), "/settings/automatic-scans"
+    api, settings = make_api_client(admin), "/settings/messages"
     form = Page.open(client_of(admin), f"{settings}/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
     dialog.press("Start collecting", mode="collect")

@@ -17,7 +17,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
-PAGE, RULES = "/settings/automatic-scans", "/automatic-scans/rules"
+PAGE, RULES = "/settings/messages", "/automatic-scans/rules"
 
 
 @pytest.fixture

@@ -32,7 +32,7 @@ def test_protobuf_field_is_masked_and_revealed(
     sign_in_page(page, dashboard_server)
     dialog = page.locator("#dialog")
 
-    page.goto(f"{dashboard_server.url}/settings/decoding")
+    page.goto(f"{dashboard_server.url}/settings/messages")
     page.get_by_role("link", name="Upload schema…").click()
     files = [{"name": name, "mimeType": "text/plain", "buffer": content} for name, content in PROTO_FILES.items()]
     dialog.get_by_label("Files").set_input_files(files)

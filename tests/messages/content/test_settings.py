@@ -27,7 +27,7 @@ from tests.support.pages import Page, signed_in
 
 
 def test_masking_rules_are_added_tested_and_deleted(admin: User) -> None:
-    page = Page.open(signed_in(admin), "/settings/masking")
+    page = Page.open(signed_in(admin), "/settings/messages")
     assert "No masking rules" in page.text
     versions = {load_content_reader().version}
     page = page.follow("Add recommended rules…").press(f"Add {len(RECOMMENDED)} rules")
@@ -49,7 +49,7 @@ def test_masking_rules_are_added_tested_and_deleted(admin: User) -> None:
 
 
 def test_uploaded_proto_files_are_used_for_decoding(admin: User) -> None:
-    page = Page.open(signed_in(admin), "/settings/decoding")
+    page = Page.open(signed_in(admin), "/settings/messages")
     files = [SimpleUploadedFile(name, content) for name, content in PROTO_FILES.items()]
     assert "Select at least one file" in page.follow("Upload schema…").press("Upload").text
     page = page.follow("Upload schema…").press("Upload", files=files)

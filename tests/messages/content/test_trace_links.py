@@ -133,7 +133,7 @@ def test_recommended_rules_keep_ordinary_ids() -> None:
 
 def test_template_is_saved_and_cleared_without_invalidating_scans(admin: User) -> None:
     version = load_content_reader().version
-    form = Page.open(signed_in(admin), "/settings/decoding").follow("Edit trace link…")
+    form = Page.open(signed_in(admin), "/settings/messages").follow("Edit trace link…")
     assert "Remove the credentials" in form.press("Save", url_template="https://a:hunter2@example.com/{trace_id}").text
     page = form.press("Save", url_template=TEMPLATE)
     assert TEMPLATE in page.text

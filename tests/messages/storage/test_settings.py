@@ -20,7 +20,7 @@ from tests.support.archive import archive_bodies, archive_like_1_1, list_segment
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import signed_in
 
-PAGE = "/settings/message-storage"
+PAGE = "/settings/messages"
 API = "/message-storage"
 FORM = {"archive_limit_bytes": "2 GB", "undo_limit_bytes": "100 MiB"}
 

@@ -36,13 +36,13 @@ def test_every_surface_shows_the_problem_without_a_broker(settings: Any) -> None
     settings.WARREN_HEARTBEAT_URL = ""
     user = make_user("ada", Role.ADMINISTRATOR)
     client = signed_in(user)
-    for path in ("/", "/problems", "/problems?q=cleanup", "/settings/collector", "/api/v1/system/problems"):
+    for path in ("/", "/problems", "/problems?q=cleanup", "/settings/brokers", "/api/v1/system/problems"):
         assert TITLE in client.get(path).text, path
     for path in ("/recommendations", "/problems?severity=critical", "/api/v1/problems"):
         assert TITLE not in client.get(path).text, path
     assert get_problem_count(load_rights(user), None, None, now_ms()).total == 2
     assert 'warren_task_failing{task="Job cleanup"} 1.0' in client.get("/metrics").text
-    assert "WARREN_HEARTBEAT_URL" in client.get("/settings/status").text
+    assert "WARREN_HEARTBEAT_URL" in client.get("/settings/brokers").text
     assert [finding.subject for finding in check_system_status() if finding.remedy] == ["Tasks", "API tokens"]
     assert all(finding.is_warning for finding in check_system_status())
 
@@ -51,7 +51,7 @@ def test_users_see_only_what_their_role_allows() -> None:
     broker = store_poll()
     viewer = signed_in(make_user("viewer", Role.VIEWER))
     limited = signed_in(make_user("limited", (Role.ADMINISTRATOR, broker)))
-    for path in ("/", "/problems", "/settings/status", "/api/v1/system/problems", "/metrics"):
+    for path in ("/", "/problems", "/settings/brokers", "/api/v1/system/problems", "/metrics"):
         text = viewer.get(path).text
         assert "Job cleanup" in text, path
         assert "hidden-token" not in text, path
@@ -96,7 +96,7 @@ def test_advice_is_shown_until_the_problem_is_resolving(warren: Installation) ->
     client = signed_in(make_user("ada", Role.ADMINISTRATOR))
     assert "revoke the old token" in client.get("/problems").text
     ApiToken.objects.all().delete()
-    assert "Resolving" in client.get("/settings/status").text
+    assert "Resolving" in client.get("/settings/brokers").text
     warren.run(1)
     page = client.get("/problems").text
     assert "Resolving" in page

@@ -1,4 +1,4 @@
-"""The Status page and doctor show the last result, and the headline shows the worst one."""
+"""Settings › Brokers and doctor show the last result, and the headline shows the worst one."""
 
 from __future__ import annotations
 

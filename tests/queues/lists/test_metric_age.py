@@ -95,7 +95,7 @@ def test_metrics_from_an_earlier_poll_are_not_listed_as_missing() -> None:
     client = Client()
     client.force_login(make_user(None, Role.ADMINISTRATOR))
 
-    for address in (f"/brokers/{broker.id}/cluster", "/settings/collector"):
+    for address in (f"/brokers/{broker.id}/cluster", "/settings/brokers"):
         page = read_html(client.get(address))
         assert "<b>queue: memory</b>: not told" in page
         assert "not due" not in page

@@ -37,7 +37,10 @@ def member_client(client, db):
 
 
 def test_every_help_link_has_a_target(member_client):
-    for target in {page.manual or section.manual for section, page in PAGES}:
+    templates = "".join(file.read_text() for file in (BASE_DIR / "templates").rglob("*.html"))
+    of_parts = re.findall(r'{% part_header "[^"]+" "[^"]+" "([^"]+)"', templates)
+    assert len(of_parts) == sum(len(page.parts) for _, page in PAGES)
+    for target in {*of_parts, *(page.manual or section.manual for section, page in PAGES)}:
         file, _, anchor = target.partition("#")
         response = member_client.get(f"/manual/{file}")
         assert response.status_code == 200, target
@@ -82,7 +85,8 @@ def test_help_link_opens_the_searchable_guide(page, shop_dashboard):
     sign_in_page(page, shop_dashboard)
     page.goto(f"{shop_dashboard.url}/queues")
     with page.context.expect_page() as opened:
-        page.get_by_role("link", name="Help").click()
+        page.locator(".avatar").click()
+        page.locator("#person").get_by_role("link", name="Help").click()
     guide = opened.value
     expect(guide.get_by_role("heading", level=1)).to_contain_text("Find out why a queue is behind")
     assert Axe().run(guide).response["violations"] == []

@@ -54,7 +54,8 @@ class CollectorRow:
     def static_content(self) -> object:
         """The parts of the row that can't be updated live. If they change, the page is rendered again."""
         how = self.polled
-        return self.key, self.name, how and (how.plan, how.calls, how.missing, how.definitions_error, how.tiers)
+        polling = how and (how.plan, how.calls, how.missing, how.definitions_error, how.tiers)
+        return self.key, self.name, self.state.condition.value, polling
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,7 +39,7 @@ def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | N
     if offer is None:
         return None
     has_link = offer.needs_administrator and rights.has_role(Role.ADMINISTRATOR)
-    return UndoNotice(offer, reverse("pages:message_storage") if has_link else "")
+    return UndoNotice(offer, reverse("pages:message_settings", fragment="storage") if has_link else "")
 
 
 def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard | None:
