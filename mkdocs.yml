@@ -29,6 +29,7 @@ nav:
       - Welcome: index.md
       - Ten-minute tour: tour.md
       - Add brokers: brokers.md
+      - Setup checklist: setup.md
       - Navigation: navigation.md
   - Monitor:
       - overview.md

@@ -3,18 +3,11 @@
 from __future__ import annotations
 
 from django import template
-from django.conf import settings
 
 from brokers.alerts.channels.services import has_problem_notifications
 from dashboard.accounts.rights import get_request_rights
 
 register = template.Library()
-
-
-@register.inclusion_tag("alerts/no_public_url.html")
-def missing_link_warning() -> dict[str, object]:
-    """Warn if Warren doesn't know its public URL."""
-    return {"public_url": settings.PUBLIC_URL}
 
 
 @register.inclusion_tag("alerts/problem_opt_in.html", takes_context=True)

@@ -21,7 +21,7 @@ def check_dead_letter_queues() -> list[Check]:
 def _check_broker(broker: Broker) -> Check:
     snapshot = get_latest_snapshot(broker.pk)
     if snapshot is None:
-        status = Button("Open Status", reverse("pages:status"))
+        status = Button("Open Status", reverse("pages:brokers", fragment="status"))
         return Check("Waiting for the first poll.", subject=broker.name, buttons=(status,))
     queues = {(one.vhost, one.name) for one in snapshot.table(Kind.QUEUE).objects if is_dead_letter_detail(one.detail)}
     rules = broker.auto_scan_rules.all()
@@ -34,7 +34,7 @@ def _check_broker(broker: Broker) -> Check:
     if not followed:
         text = f"{total} found. Follow dead-letter queues to keep failure groups and search current."
         return Check(text, subject=broker.name, buttons=(follow,))
-    review = Button("Review", reverse("pages:auto_scans"))
+    review = Button("Review", reverse("pages:message_settings", fragment="scans"))
     if blocked := followed & _list_blocked_queues(broker):
         return Check(f"Warren can’t follow {len(blocked):,} of {total}.", subject=broker.name, buttons=(review,))
     # Leaving out some queues is the administrator's choice.

@@ -26,7 +26,7 @@ def check_heartbeat() -> list[Check]:
         text = "Nobody is notified if Warren stops. Set the ping URL of a monitor such as Healthchecks, and restart."
         return [Check(text, code="WARREN_HEARTBEAT_URL=https://hc-ping.com/YOUR-CHECK")]
     task = TaskStatus.objects.filter(name=schedule.HEARTBEAT.label, broker_id=0).first() or TaskStatus()
-    status = Button("Open Status", reverse("pages:status"))
+    status = Button("Open Status", reverse("pages:brokers", fragment="status"))
     if task.failing_since_ms:
         return [Check(f"The last ping failed. {task.error}", buttons=(status,))]
     if task.succeeded_ms is None or clock.now_ms() - task.succeeded_ms > _RECENT_PING_MS:
