@@ -40,7 +40,7 @@ def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: 
         count=1,
         severity=problem.severity,
         rule=first.rule if first else problem.title,
-        link=build_notification_link(reverse("pages:status")),
+        link=build_notification_link(reverse("pages:brokers", fragment="status")),
         objects=(subject,),
         incidents=(f"warren-system-{problem.pk}-{now_ms}",),
         advice=problem.advice if with_details else "",

@@ -204,7 +204,9 @@ def test_settings_pages_require_a_broker_administrator(shop: Broker, method: str
     }
     client = signed_in(make_user("v", grants[grant]))
     assert getattr(client, method)(f"/settings/brokers/{shop.pk}{path}").status_code == 403
-    assert client.get("/settings/brokers").status_code == 403
+    listed = read_html(client.get("/settings/brokers"))
+    for setting in (shop.management_url, "Monitoring user", f"/settings/brokers/{shop.pk}"):
+        assert setting not in listed
 
 
 def test_undecryptable_credentials_are_reported(admin: Client, shop: Broker) -> None:
