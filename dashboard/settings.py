@@ -155,7 +155,7 @@ INSTALLED_APPS = [
     "dashboard.audit_log",
     "dashboard.install.backup",
     "dashboard.common.confirmations",
-    "dashboard.charts.dashboards",
+    "dashboard.dashboards",
     "dashboard.core.config.keys",
     "dashboard.accounts.second_factor",
     "brokers.timeline",
@@ -212,7 +212,7 @@ TEMPLATES = [
             "libraries": {
                 "auto_scans": "dashboard.messages.tags.auto_scans",
                 "charts": "dashboard.charts.tags.charts",
-                "dashboards": "dashboard.charts.dashboards.tags",
+                "dashboards": "dashboard.dashboards.tags",
                 "figures": "dashboard.core.tags.numbers",
                 "live": "dashboard.common.metrics.tags",
                 "message_pane": "dashboard.messages.tags.message_pane",

@@ -14,6 +14,7 @@ from dashboard.cluster import urls as cluster
 from dashboard.connections import urls as connections
 from dashboard.core import urls as core
 from dashboard.core.config.base_path import BASE_PATH
+from dashboard.dashboards import urls as dashboards
 from dashboard.install import urls as install
 from dashboard.messages import urls as messages
 from dashboard.operations import urls as operations
@@ -33,6 +34,7 @@ _pages = [
     *alerts.urlpatterns,
     *audit_log.urlpatterns,
     *charts.urlpatterns,
+    *dashboards.urlpatterns,
     *cluster.urlpatterns,
     *connections.urlpatterns,
     *core.urlpatterns,

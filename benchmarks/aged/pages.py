@@ -9,7 +9,7 @@ from django.urls import URLPattern, URLResolver, get_resolver
 
 from benchmarks.aged.records import get_problem_key
 from brokers.clock import DAY_MS
-from dashboard.charts.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX
+from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX
 
 _QUEUE = "vhost=%2F&name=app.1"
 _MESSAGES = f"{_QUEUE}&queue=app.1&group={{group}}"

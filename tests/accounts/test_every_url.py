@@ -25,7 +25,7 @@ from brokers.series.metrics import Kind
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role, User
-from dashboard.charts.dashboards.models import Dashboard
+from dashboard.dashboards.models import Dashboard
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = pytest.mark.django_db

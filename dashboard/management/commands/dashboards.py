@@ -8,9 +8,9 @@ from django.core.management.base import CommandError
 
 from brokers.alerts.rule_import import summarize_difference
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.charts.dashboards.actions import apply_dashboards
-from dashboard.charts.dashboards.files import dump_all_dashboards, read_dashboards
-from dashboard.charts.dashboards.queries import Viewer
+from dashboard.dashboards.actions import apply_dashboards
+from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
+from dashboard.dashboards.queries import Viewer
 from dashboard.integrations.cli.yaml_files import FileChanges, export_or_apply_file
 from dashboard.management.table_commands import LocalFlowCommand
 from dashboard.management.yaml_files import convert_file_errors

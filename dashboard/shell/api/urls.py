@@ -23,12 +23,12 @@ from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
 from dashboard.audit_log import api as audit
 from dashboard.charts.api import series, series_metrics
-from dashboard.charts.dashboards.api import router as dashboards_router
 from dashboard.cluster.api import brokers, definitions, limits, load_tests, probe, readiness, retention
 from dashboard.common.api import lists
 from dashboard.core.api.errors import ProblemError, build_error_response
 from dashboard.core.api.unknown_params import reject_unknown_params
 from dashboard.core.config.base_path import API_ROOT
+from dashboard.dashboards.api import router as dashboards_router
 from dashboard.messages.api import (
     auto_scans,
     content,

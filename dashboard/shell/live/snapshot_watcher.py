@@ -29,7 +29,7 @@ from brokers.registry.models import Broker, ObjectRevision
 from brokers.series.models import Snapshot
 from brokers.series.sql import fetch_highest_snapshot_id
 from dashboard.accounts.rights import get_rights_epoch
-from dashboard.charts.dashboards.models import Dashboard
+from dashboard.dashboards.models import Dashboard
 from dashboard.shell.live.threads import run_in_thread
 
 logger = logging.getLogger(__name__)

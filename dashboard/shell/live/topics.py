@@ -24,7 +24,6 @@ from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.live import build_live_update_for_alerts
-from dashboard.charts.dashboards.page import build_live_dashboard_view
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
 from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
 from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
@@ -36,6 +35,7 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import View
 from dashboard.core.ids import parse_id
+from dashboard.dashboards.page import build_live_dashboard_view
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.messages.queries.replays.replay_list import build_replay_list

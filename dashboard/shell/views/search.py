@@ -10,9 +10,9 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
-from dashboard.charts.dashboards.queries import Viewer
 from dashboard.common.scope import Scope, parse_scope_from_url
 from dashboard.core.ids import parse_id
+from dashboard.dashboards.queries import Viewer
 from dashboard.shell.navigation import Navigation
 from dashboard.shell.queries.entry import PaletteEntry
 from dashboard.shell.queries.objects import search_objects

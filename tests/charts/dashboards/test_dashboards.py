@@ -24,11 +24,11 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.audit_log.models import AuditChange
-from dashboard.charts.dashboards import actions
-from dashboard.charts.dashboards.models import MAX_PANELS, Dashboard, Panel
-from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE
-from dashboard.charts.dashboards.queries import Viewer, compute_revision
 from dashboard.charts.plots.chart_url import parse_chart_url
+from dashboard.dashboards import actions
+from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
+from dashboard.dashboards.page import UNAVAILABLE_SHAPE
+from dashboard.dashboards.queries import Viewer, compute_revision
 from dashboard.shell.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
 from dashboard.shell.live.topics import TOPICS
 from tests.charts.test_explore_marks import build_alert

@@ -12,12 +12,12 @@ from brokers.series.metrics import Kind
 from brokers.units.durations import LONGEST_S, format_rule_duration
 from brokers.units.patterns import explain_pattern_mistake
 from dashboard.accounts.audit import ActionRefusedError
-from dashboard.charts.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
-from dashboard.charts.dashboards.models import Dashboard, Panel
-from dashboard.charts.dashboards.queries import Viewer
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.queries.chart_series import resolve_requested_series
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
+from dashboard.dashboards.models import Dashboard, Panel
+from dashboard.dashboards.queries import Viewer
 
 
 def read_dashboards(data: bytes) -> list[DashboardDocument]:

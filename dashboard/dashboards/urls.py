@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.urls import URLPattern, path
 
-from dashboard.charts.dashboards import views
+from dashboard.dashboards import views
 
 _PANEL = "dashboards/<slug:key>/panels/<slug:panel_id>"
 urlpatterns: list[URLPattern] = [

@@ -17,12 +17,12 @@ from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
-from dashboard.charts.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluster_dashboard, build_team_dashboard
-from dashboard.charts.dashboards.models import Dashboard, Panel
 from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
 from dashboard.charts.queries.visible_url import restrict_chart_url
 from dashboard.core.cells import hash_static_content
 from dashboard.core.ids import parse_id
+from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluster_dashboard, build_team_dashboard
+from dashboard.dashboards.models import Dashboard, Panel
 from dashboard.teams.queries.directory import VisibleTeams
 
 NOT_FOUND: Final = "This dashboard doesn’t exist, or you don’t have access to it."

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from brokers.alerts.rules_file import FileDifference
-from dashboard.charts.dashboards.document import DashboardDocument, PanelDocument
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.dashboards.document import DashboardDocument, PanelDocument
 
 
 def describe_changes(difference: FileDifference[DashboardDocument]) -> list[tuple[str, list[str]]]:

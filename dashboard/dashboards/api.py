@@ -10,12 +10,12 @@ from pydantic import Field
 
 from brokers.alerts.rule_import import summarize_difference
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
-from dashboard.charts.dashboards.actions import apply_dashboards
-from dashboard.charts.dashboards.files import dump_all_dashboards, read_dashboards
-from dashboard.charts.dashboards.queries import Viewer
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
+from dashboard.dashboards.actions import apply_dashboards
+from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
+from dashboard.dashboards.queries import Viewer
 
 router = Router(tags=["dashboards"])
 

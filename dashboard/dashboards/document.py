@@ -11,9 +11,9 @@ from brokers.alerts.document_fields import Duration, Line, WorkQueuesOnly, move_
 from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
-from dashboard.charts.dashboards.models import MAX_PANELS, NAME_LENGTH
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import LONGEST, MOST_SERIES
+from dashboard.dashboards.models import MAX_PANELS, NAME_LENGTH
 
 _Title = Annotated[Line, Field(max_length=NAME_LENGTH), AfterValidator(str.strip)]
 _BrokerText = Annotated[str, Field(max_length=LONGEST)]

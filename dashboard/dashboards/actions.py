@@ -16,11 +16,11 @@ from django.http import Http404
 from brokers.alerts.rules_file import FileDifference
 from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
-from dashboard.charts.dashboards.document import DashboardDocument
-from dashboard.charts.dashboards.files import describe_dashboard, plan_import
-from dashboard.charts.dashboards.models import MAX_PANELS, Dashboard, Panel
-from dashboard.charts.dashboards.queries import NOT_FOUND, DashboardPermissionError, Viewer, compute_revision
 from dashboard.charts.plots.chart_url import MOST_SERIES, MOST_TOPS, ChartUrl
+from dashboard.dashboards.document import DashboardDocument
+from dashboard.dashboards.files import describe_dashboard, plan_import
+from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
+from dashboard.dashboards.queries import NOT_FOUND, DashboardPermissionError, Viewer, compute_revision
 
 
 def create_dashboard(actor: Actor, name: str, panels: Iterable[Panel] = ()) -> Dashboard:

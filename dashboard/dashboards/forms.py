@@ -9,11 +9,11 @@ from django import forms
 
 from brokers.alerts.document_fields import validate_single_line
 from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
-from dashboard.charts.dashboards.files import parse_panel_chart, read_dashboards
-from dashboard.charts.dashboards.models import NAME_LENGTH
-from dashboard.charts.dashboards.queries import Viewer
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Checkbox, Choice, Text
+from dashboard.dashboards.files import parse_panel_chart, read_dashboards
+from dashboard.dashboards.models import NAME_LENGTH
+from dashboard.dashboards.queries import Viewer
 
 
 class _Title(Text):

@@ -13,8 +13,6 @@ from django.utils import timezone
 
 from brokers.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
-from dashboard.charts.dashboards.models import Dashboard
-from dashboard.charts.dashboards.queries import Viewer, compute_revision
 from dashboard.charts.queries.cards import Charts
 from dashboard.charts.queries.page import (
     ChartPage,
@@ -32,6 +30,8 @@ from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import View, hash_static_content
 from dashboard.core.time_range.window import Window, parse_window
+from dashboard.dashboards.models import Dashboard
+from dashboard.dashboards.queries import Viewer, compute_revision
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
 
 UNAVAILABLE_SHAPE: Final = "unavailable"

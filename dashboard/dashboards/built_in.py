@@ -7,8 +7,8 @@ from typing import Final
 
 from brokers.series.metrics import Kind
 from brokers.series.top import By
-from dashboard.charts.dashboards.models import Dashboard, Panel
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartUrl, TopRanking
+from dashboard.dashboards.models import Dashboard, Panel
 
 CLUSTER_KEY: Final = "cluster-health"
 TEAM_PREFIX: Final = "team-"

@@ -10,10 +10,10 @@ from django.http import HttpRequest
 from django.urls import reverse
 
 from dashboard.accounts.rights import get_request_rights
-from dashboard.charts.dashboards.queries import Viewer
 from dashboard.charts.plots.chart_url import ChartUrl
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.cards import ChartCard, append_query_params
+from dashboard.dashboards.queries import Viewer
 
 register = template.Library()
 

@@ -17,19 +17,19 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
-from dashboard.charts.dashboards import actions
-from dashboard.charts.dashboards.built_in import CLUSTER_KEY
-from dashboard.charts.dashboards.files import dump_dashboards, parse_panel_chart
-from dashboard.charts.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm
-from dashboard.charts.dashboards.models import NAME_LENGTH, Dashboard, Panel
-from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
-from dashboard.charts.dashboards.preview import describe_changes
-from dashboard.charts.dashboards.queries import NOT_FOUND, Viewer
 from dashboard.core.cells import hash_static_content
 from dashboard.core.forms.base import Form
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.in_place import REFRESH_HEADER
 from dashboard.core.responses import build_download_response
+from dashboard.dashboards import actions
+from dashboard.dashboards.built_in import CLUSTER_KEY
+from dashboard.dashboards.files import dump_dashboards, parse_panel_chart
+from dashboard.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm
+from dashboard.dashboards.models import NAME_LENGTH, Dashboard, Panel
+from dashboard.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
+from dashboard.dashboards.preview import describe_changes
+from dashboard.dashboards.queries import NOT_FOUND, Viewer
 
 _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 
