@@ -1,4 +1,4 @@
-"""Describes what a peek will do, for the Messages tab and the list of dead-letter queues."""
+"""Describes what a peek will do."""
 
 from __future__ import annotations
 
@@ -18,20 +18,16 @@ from brokers.messages.peek_planning import (
     needs_policy_consent,
     requires_raised_limit,
 )
-from brokers.units.plurals import format_count_with_noun
 
 
 @dataclass(frozen=True, slots=True)
 class PeekDescription:
-    """A description of a peek, with a one-sentence title, an explanation and a short label."""
+    """A description of a peek, with a one-sentence title and an explanation."""
 
     title: str
     detail: str
-    label: str
 
 
-SAFE: Final = "Safe to peek"
-_SAFE_WITH_POLICY: Final = "Safe with a policy"
 _REFUSALS: Final = {
     Refusal.EXCLUSIVE_QUEUE: (
         "{queue} is an exclusive queue.",
@@ -116,30 +112,24 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     }
     if plan.refusal is not None:
         title, detail = (text.format(**values) for text in _REFUSALS[plan.refusal])
-        return PeekDescription(title, detail, "Can't peek")
+        return PeekDescription(title, detail)
     if plan.method is PeekMethod.OFFSET:
-        return PeekDescription(
-            "Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.", SAFE
-        )
+        return PeekDescription("Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.")
     if needs_policy_consent(facts):
         return PeekDescription(
             f"Reading {queue} requires a temporary policy.",
             f"Its messages may be over the delivery limit of {facts.delivery_limit}. The policy raises that limit "
             "until all messages are back in the queue.",
-            _SAFE_WITH_POLICY,
         )
-    title, details, label = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(
+    title, details = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(
         plan, facts, queue
     )
     if plan.guard in _GUARDS:
         details.append(_GUARDS[plan.guard])
     details += [_NOTES[note].format(**values) for note in plan.notes]
-    if requires_raised_limit(facts):
-        if not facts.may_write_policies:
-            details.append("A policy would make peeking safe, but Warren can’t set one without the policymaker tag.")
-        elif label == SAFE:
-            label = _SAFE_WITH_POLICY
-    return PeekDescription(title, " ".join(details), label)
+    if requires_raised_limit(facts) and not facts.may_write_policies:
+        details.append("A policy would make peeking safe, but Warren can’t set one without the policymaker tag.")
+    return PeekDescription(title, " ".join(details))
 
 
 def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
@@ -159,32 +149,27 @@ def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
     )
 
 
-def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tuple[str, list[str], str]:
+def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tuple[str, list[str]]:
     title = "Peeking sets the “redelivered” flag and leaves the messages in the queue."
-    label = SAFE
     if plan.changes.delivery_count and plan.returns_left is not None:
         remaining = _describe_remaining_redeliveries(plan.returns_left, plan.returns_known)
         title = f"Peeking sets the “redelivered” flag and counts toward the delivery limit. {remaining}"
-        label = f"{'' if plan.returns_known else 'Up to '}{format_count_with_noun(plan.returns_left, 'peek')} left"
     elif plan.changes.delivery_count:
         title = "Peeking sets the “redelivered” flag and raises the delivery count by one."
     if Note.DELAYED in plan.notes:
         title = "Peeking sets the “redelivered” flag, and the messages return to the queue after a delay."
     elif not plan.changes.order:
         title += " It may also change their order, because Warren can't read as far as an earlier read did."
-        label = "May reorder"
-    if Note.UNTESTED_VERSION in plan.notes:
-        label = f"Untested on {_format_minor_version(facts)}"
     returned = "the message" if plan.messages == 1 else "the messages"
     order = " in the same order" if plan.changes.order and plan.messages != 1 else ""
     detail = (
         f"Warren reads {_format_message_count(plan, facts)} from {queue}, then returns {returned} to the queue{order}. "
         f"Consumers can't receive {returned} for up to {HELD_AT_MOST_S} seconds."
     )
-    return title, [detail], label
+    return title, [detail]
 
 
-def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> tuple[str, list[str], str]:
+def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> tuple[str, list[str]]:
     limited = (
         f"{queue} is a {facts.queue_type} queue on {_format_broker_version(facts)} with a delivery limit of "
         f"{facts.delivery_limit}."
@@ -198,7 +183,7 @@ def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> t
     certain = plan.archive_reason is not ArchiveReason.OVER_LIMIT or is_count_known
     title = f"Requeuing these messages {'would' if certain else 'could'} destroy them. Archive them to read them."
     why = _WHY[plan.archive_reason] if plan.archive_reason else ""
-    return title, [limited, why, archiving], "Archive to read"
+    return title, [limited, why, archiving]
 
 
 def _format_message_count(plan: PeekPlan, facts: QueueProperties) -> str:
@@ -215,10 +200,6 @@ def _describe_remaining_redeliveries(left: int, is_exact: bool) -> str:
 
 def _format_broker_version(facts: QueueProperties) -> str:
     return f"RabbitMQ {facts.version}" if facts.version else "an unknown broker version"
-
-
-def _format_minor_version(facts: QueueProperties) -> str:
-    return ".".join(facts.version.split(".")[:2]) or "this version"
 
 
 def _format_duration(ms: int) -> str:

@@ -15,16 +15,13 @@ from brokers.messages.errors import MessagesError
 from brokers.messages.memory_budget import ORDER_SHARE, count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
-    DEFAULT_LIMIT,
     ONE_BY_ONE_AT_MOST,
     ArchiveReason,
     CrashProtection,
-    DeadLetterSourceQueue,
     Note,
     PeekMethod,
     PeekPlan,
     QueueProperties,
-    can_policy_raise_limit,
     needs_policy_consent,
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
@@ -34,8 +31,6 @@ from brokers.messages.queue_counts import (
 )
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.rabbitmq.structs import Queue
-from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 
 # Up to this many messages are read one at a time, to avoid setting a policy on the broker.
@@ -138,31 +133,6 @@ def decide_from_info(
             info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=allow_policy))
             plan = plan_of(info.facts)
     return ReadDecision(info, plan)
-
-
-def decide_from_poll(name: str, detail: QueueDetail, version: str, consumers: int) -> ReadDecision:
-    """Decide from the last poll, for lists, which never query a broker.
-
-    A poll doesn't know the management user's tags, so this assumes that Warren can set policies.
-    """
-    record = Queue(
-        name=name,
-        type=detail.type,
-        arguments=detail.arguments,
-        effective_policy_definition=detail.effective_policy,
-        exclusive=detail.exclusive,
-        auto_delete=detail.auto_delete,
-        state=detail.state,
-        consumers=consumers,
-    )
-    # A poll has only the merged definition, so any limit in it may come from the operator policy.
-    operator_policy = detail.effective_policy if detail.operator_policy else {}
-    is_capped = not can_policy_raise_limit(version, detail.arguments, operator_policy)
-    found = facts.build_queue_properties(record, version, _FEW, is_capped=is_capped)
-    found = replace(found, may_write_policies=True, may_raise_limit=True)
-    if "delivery_limit" in detail.dead_letter_reasons:
-        found = replace(found, sources=(DeadLetterSourceQueue("quorum", DEFAULT_LIMIT),))
-    return ReadDecision(facts.QueueInfo(found, record=record), plan_of(found))
 
 
 def refresh_queue_counts(connection: Connection, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:

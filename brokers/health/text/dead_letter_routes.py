@@ -12,10 +12,10 @@ from brokers.text import formats
 from brokers.text.wording import format_truncated_list, join_as_english_list
 
 _REASONS = {
-    Reason.REJECTED: ("rejected", "a consumer rejects them"),
-    Reason.EXPIRED: ("expired", "their TTL expires"),
-    Reason.MAXLEN: ("queue full", "the queue is full"),
-    Reason.DELIVERY_LIMIT: ("delivery limit", "they exceed the delivery limit"),
+    Reason.REJECTED: "a consumer rejects them",
+    Reason.EXPIRED: "their TTL expires",
+    Reason.MAXLEN: "the queue is full",
+    Reason.DELIVERY_LIMIT: "they exceed the delivery limit",
 }
 # Describes messages lost in a loop, by their original dead-letter reason.
 _LOST = {
@@ -38,13 +38,12 @@ class LabelWithTooltip:
     full: str
 
 
-def describe_dead_letter_reasons(possible: Sequence[Reason]) -> LabelWithTooltip:
+def describe_dead_letter_reasons(possible: Sequence[Reason]) -> str:
     """Describe the possible reasons why messages arrive in a dead-letter queue."""
     if not possible:
-        return LabelWithTooltip("", "")
-    more = f" +{len(possible) - 1}" if len(possible) > 1 else ""
-    causes = join_as_english_list([_REASONS[reason][1] for reason in possible], "or")
-    return LabelWithTooltip(f"{_REASONS[possible[0]][0]}{more}", f"Messages arrive here when {causes}.")
+        return ""
+    causes = join_as_english_list([_REASONS[reason] for reason in possible], "or")
+    return f"Messages arrive here when {causes}."
 
 
 def describe_source_queues(detail: QueueDetail) -> LabelWithTooltip:

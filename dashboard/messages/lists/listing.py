@@ -48,7 +48,6 @@ from dashboard.core.lag_accuracy import ABOUT, AT_LEAST
 from dashboard.messages.lists import summary
 from dashboard.messages.lists.last_day import get_queue_depths_for_last_24h
 from dashboard.messages.lists.lost_messages import SHOWN, LossyQueueGroup, find_queues_losing_dead_letters
-from dashboard.messages.lists.peek_safety import render_peek_safety_cell
 
 OLD_S = 7 * 86_400
 
@@ -128,12 +127,6 @@ def _render_message_count_cell(line: QueueRowData) -> Cell:
     return cell_builders.build_count_cell(count, line.explain_why_metric_is_unknown("total"))
 
 
-def _render_peek_cell(line: QueueRowData) -> Cell:
-    if line.collected is not None:
-        return Cell(text="Collected", state="ok", exact="Warren holds the messages, so reading them changes nothing.")
-    return render_peek_safety_cell(line.part, line.queue.name, line.detail, line.get_metric("consumers"))
-
-
 def _render_growth_cell(line: QueueRowData) -> Cell:
     """Render the queue's growth in whole messages per minute."""
     a_minute = line.get_metric_with_collected("growth")
@@ -210,9 +203,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
     ),
     QueueColumn(
         key="reasons",
-        head="Reasons",
         says="Possible dead-letter reasons, based on the source queues' settings",
-        css="p2",
         value=lambda line: line.detail.dead_letter_reasons,
         kind=list[Reason],
     ),
@@ -240,13 +231,6 @@ COLUMNS: tuple[QueueColumn, ...] = (
         ),
     ),
     QueueColumn(key="lag_source", says="How the age of the oldest message was determined.", measure="lag_source"),
-    QueueColumn(
-        key="looking",
-        head="Peek",
-        says="How peeking would affect the messages",
-        css="m0",
-        cell=_render_peek_cell,
-    ),
     COLLECTED_COLUMN,
 )
 
@@ -275,13 +259,10 @@ class DeadLetterQueueRow(Row):
 
     @property
     def source_queues_label(self) -> LabelWithTooltip:
-        """A description of the queues that dead-letter to this one."""
-        return descriptions.describe_source_queues(self.detail)
-
-    @property
-    def dead_letter_reasons_label(self) -> LabelWithTooltip:
-        """A description of the possible dead-letter reasons."""
-        return descriptions.describe_dead_letter_reasons(self.detail.dead_letter_reasons)
+        """A description of the queues that dead-letter to this one, and why they may."""
+        sources = descriptions.describe_source_queues(self.detail)
+        reasons = descriptions.describe_dead_letter_reasons(self.detail.dead_letter_reasons)
+        return replace(sources, full=f"{sources.full} {reasons}".strip())
 
     @property
     def misconfiguration_labels(self) -> tuple[LabelWithTooltip, ...]:
@@ -295,7 +276,6 @@ class DeadLetterQueueRow(Row):
             self.stale,
             self.detail.type or "",
             self.source_queues_label.full,
-            self.dead_letter_reasons_label.full,
             str(self.misconfiguration_labels),
         )
 

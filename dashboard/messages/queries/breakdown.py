@@ -36,6 +36,11 @@ class Breakdown:
     page: Page[Any]
     rows: list[BreakdownRow]
 
+    @property
+    def is_informative(self) -> bool:
+        """False for a lone variant, which only repeats its group."""
+        return bool(self.field) or self.page.paginator.count > 1
+
 
 def build_breakdown(scan: Scan, selection: Selection, selected: SelectedMessages, field: str, number: str) -> Breakdown:
     index, mask = selected.index, selected.mask

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 
+from msgspec.structs import replace
+
 from brokers.health.outcomes import Outcomes, get_queue_outcomes
 from brokers.health.queue_capacity import get_length_limit
 from brokers.health.text.failures import describe_dead_letter_destination, format_names, format_period
@@ -39,7 +41,7 @@ _NO_INFLOW = "RabbitMQ doesn’t count all messages that enter this queue, such 
 
 
 def build_outcome_cells(queue: VisibleQueue, metrics: CurrentMetrics) -> Cells:
-    """Return each outcome's count and destination."""
+    """Return each outcome's count and destination. Outcomes that didn't occur are hidden, except Acked."""
     why_unknown = metrics.why["ack_rate"] if math.isnan(metrics.now["ack_rate"]) else "Waiting for more polls."
     seen = get_queue_outcomes(queue.facts.snapshot, queue.slot)
     is_known = not math.isnan(seen.span_s)
@@ -48,7 +50,8 @@ def build_outcome_cells(queue: VisibleQueue, metrics: CurrentMetrics) -> Cells:
     for name in OUTCOME_LABELS:
         count = getattr(seen, name)
         why = _SHARED if name == "moved" else _AMBIGUOUS if seen.other > 0 else _NO_INFLOW
-        cells[f"page.outcomes.{name}"] = build_count_cell(count, why if is_known else why_unknown)
+        cell = build_count_cell(count, why if is_known else why_unknown)
+        cells[f"page.outcomes.{name}"] = replace(cell, hidden=name != "acked" and (cell.zero or not is_known))
         cells[f"page.outcomes.{name}.detail"] = Cell(text=_describe_destination(queue, seen, name) if count > 0 else "")
     return cells
 

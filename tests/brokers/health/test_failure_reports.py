@@ -114,6 +114,10 @@ def test_api_page_and_metrics_agree_with_the_handler() -> None:
     assert client.get(f"/api/v1/brokers/{broker.pk}/queues/v/parked").json()["outcomes"]["other"] is None
     page = client.get(build_queue_url(broker.pk, "v", "work")).context["page"]
     assert (page.status.badges[0].word, page.cells["page.outcomes.rejected"].text) == ("Failing", str(truth["reject"]))
+    assert [name for name in page.outcome_labels if not page.cells[f"page.outcomes.{name}"].hidden] == [
+        "acked",
+        "rejected",
+    ]
     snapshot = get_latest_snapshot(broker.pk)
     assert snapshot.table(Kind.QUEUE).find_row(page.queue.slot) in find_indices_of_unhealthiest_queues(snapshot, 1)
 

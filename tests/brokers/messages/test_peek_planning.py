@@ -228,7 +228,7 @@ def test_peek_never_requeues_a_message_at_its_delivery_limit(one: QueuePropertie
         assert can_requeue_safely(one.version, one.queue_type, one.delivery_limit, one.highest_count, found.give_back)
     said = describe_peek(found, one, "dlq")
     assert said.title.endswith(".")
-    assert "{" not in said.detail + said.title + said.label
+    assert "{" not in said.detail + said.title
 
 
 def test_description_explains_why_messages_are_archived() -> None:
@@ -237,7 +237,6 @@ def test_description_explains_why_messages_are_archived() -> None:
     assert said.title == "Requeuing these messages would destroy them. Archive them to read them."
     assert "RabbitMQ 4.3.6 with a delivery limit of 20" in said.detail
     assert "100 of 500 messages" in said.detail
-    assert said.label == "Archive to read"
 
 
 def test_temporary_policy_copies_the_effective_policy() -> None:

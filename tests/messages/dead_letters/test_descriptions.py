@@ -91,6 +91,5 @@ def test_long_list_of_source_queues_is_shortened() -> None:
 
 def test_describes_dead_letter_reasons() -> None:
     said = descriptions.describe_dead_letter_reasons((Reason.REJECTED, Reason.MAXLEN))
-    assert said.short == "rejected +1"
-    assert said.full == "Messages arrive here when a consumer rejects them or the queue is full."
-    assert descriptions.describe_dead_letter_reasons(()).short == ""
+    assert said == "Messages arrive here when a consumer rejects them or the queue is full."
+    assert descriptions.describe_dead_letter_reasons(()) == ""

@@ -14,22 +14,19 @@ from django.test import Client
 from brokers.clock import now_ms
 from brokers.collect.models import PollState
 from brokers.metrics import collected
-from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.read import SeriesByObject
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.lists.page import build_list_page
-from dashboard.common.queues.arrays import BrokerQueues
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.messages.lists import last_day
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery
-from dashboard.messages.lists.peek_safety import render_peek_safety_cell
 from dashboard.shell.live.topics import TOPICS
 from tests.messages.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.pages import read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 
@@ -178,25 +175,8 @@ def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkey
     assert later[0] > 50
 
 
-@pytest.mark.parametrize(
-    ("version", "detail", "word"),
-    [
-        ("4.3.6", QueueDetail(type="classic"), "Safe to peek"),
-        ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Safe with a policy"),
-        ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "Up to 20 peeks left"),
-        ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Archive to read"),
-        ("4.3.6", QueueDetail(type="stream"), "Safe to peek"),
-        ("4.3.6", QueueDetail(), "—"),
-    ],
-)
-def test_list_shows_whether_peeking_is_safe(shop: Broker, version: str, detail: QueueDetail, word: str) -> None:
-    part = BrokerQueues(shop.pk, shop.name, None, None, None, version=version)
-    assert render_peek_safety_cell(part, "dead", detail).text == word
-
-
-@pytest.mark.parametrize(("consumers", "is_refused"), [(0, True), (float("nan"), True), (1, False)])
-def test_list_shows_the_refusal_for_an_auto_delete_queue(shop: Broker, consumers: float, is_refused: bool) -> None:
-    part = BrokerQueues(shop.pk, shop.name, None, None, None, version="4.3.6")
-    cell = render_peek_safety_cell(part, "dead", QueueDetail(type="classic", auto_delete=True), consumers)
-    assert ("auto-delete queue with no consumers" in cell.exact) == is_refused
-    assert cell.state == ("unknown" if is_refused else "ok")
+def test_removed_columns_stay_in_the_csv_and_old_views_open(shop: Broker) -> None:
+    client, url = signed_in(make_user("noor", Role.VIEWER)), f"/brokers/{shop.pk}/dead-letters"
+    page = client.get(url, {"sort": "-reasons", "columns": "reasons,looking"}).context["list"]
+    assert [head.column.head for head in page.heads] == ["Queue", "Messages", "24 h", "Per minute", "Sources", "Oldest"]
+    assert b",reasons," in b"".join(client.get(page.csv_url))

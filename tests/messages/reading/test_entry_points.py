@@ -36,7 +36,7 @@ def test_pages_and_the_api_agree(incident):
     client = incident.client
     # A hosted broker's operator policy doesn't matter unless it sets a delivery limit.
     incident.set_policy("hosted", {"max-length": 900_000}, kind="operator-policies")
-    assert "Safe with a policy" in Page.open(client, f"/brokers/{incident.broker.pk}/dead-letters").text
+
     page = Page.open(client, build_dead_letters_url(incident.broker.pk, incident.vhost, "dead"))
     predicted = client.get(f"{incident.api_url}/scan/plan").json()
     assert (predicted["predicted"], predicted["complete"]) == (COUNT, True)
