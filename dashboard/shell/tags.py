@@ -1,4 +1,4 @@
-"""Template tags for favorites, saved views, copy buttons and page parts. They are available without `{% load %}`."""
+"""Template tags for favorites, saved views, copy buttons and page headings. They need no `{% load %}`."""
 
 from __future__ import annotations
 
@@ -32,6 +32,12 @@ def favorite_button(context: template.Context, kind: str, broker_id: int, vhost:
 def copy_button(text: str, what: str = "") -> dict[str, str]:
     """Render a button that copies `text`. `what` tells screen readers what is copied, such as "token"."""
     return {"text": text, "what": what}
+
+
+@register.filter
+def in_path(vhost: str) -> str:
+    """Return a vhost's name for use between slashes, where the name "/" would look like another separator."""
+    return {"/": "(default vhost)", "": "(unnamed vhost)"}.get(vhost, vhost)
 
 
 @register.simple_block_tag

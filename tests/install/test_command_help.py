@@ -20,6 +20,7 @@ from dashboard.install.command_help import COMMANDS
         (["--version"], "Warren 1."),
         (["--help"], "replay dead-lettered messages"),
         (["replay", "--help"], "--to-queue"),
+        (["up", "--help"], "WARREN_PORT"),
     ],
 )
 def test_help_creates_no_data_folder(tmp_path: Path, arguments: list[str], says: str) -> None:

@@ -25,5 +25,10 @@ def test_incident_is_expanded_and_acknowledged(
     with page.expect_event("load"):
         page.get_by_role("button", name="Acknowledge all").click()
     expect(page.locator("#main")).to_contain_text("1 of 2 acknowledged.")
+    expect(page.locator(":focus")).to_have_text("Acknowledged by admin")
+    page.goto(f"{dashboard_server.url}/problems?status=unacknowledged")
+    page.get_by_role("button", name="Acknowledge").press("Enter")
+    expect(page.locator("#main")).to_contain_text("No matching problems")
+    expect(page.locator("#main")).to_be_focused()
     page.keyboard.type("gr")
     expect(page.get_by_role("heading", level=1)).to_have_text("Alert rules")

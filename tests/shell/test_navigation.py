@@ -16,7 +16,7 @@ from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation, describe_roles, get_initials
 from dashboard.shell.views.legacy_redirects import MOVED
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 
@@ -234,6 +234,12 @@ def test_long_vhost_list_is_truncated_and_searchable():
     search = html.unescape(re.search(r'hx-get="(/scope/vhosts[^"]*)"', top)[1])
     found = read_html(client.get(f"{search}&q=T-049"))
     assert re.findall(r'href="([^"]*)"', found) == [f"/brokers/{shop.pk}/exchanges?vhost=tenant-049"]
+
+
+def test_breadcrumb_names_the_default_vhost():
+    shop = broker_with("shop", "/")
+    page = Page.open(signed_in(make_user("mara", Role.VIEWER)), f"/brokers/{shop.pk}/queue", vhost="/", name="orders")
+    assert "shop / (default vhost) / Queues" in page.text
 
 
 def test_top_bar_labels_production_brokers():

@@ -56,6 +56,14 @@ class GroupSummary(msgspec.Struct, frozen=True):
     variants: int = 0
     shared_text: str = ""
 
+    @property
+    def heading(self) -> str:
+        """The name for pages. Groups without an error differ only in their source queue and message type."""
+        if self.exception or self.message or not (self.reason and self.source_queue):
+            return self.name
+        what = "Rejected" if self.reason == "rejected" else self.name
+        return " · ".join(filter(None, (f"{what} in {self.source_queue}", self.message_type)))
+
 
 class RecentRemovals(msgspec.Struct):
     """The removals since a scan's last read. `numbers` replaces the index's `removal` column."""

@@ -149,6 +149,11 @@ class ListPage(Generic[Q]):
         return {"name", "regex", *SelectionForm.base_fields, *(one.name for one in self.choices)}
 
     @property
+    def has_extra_filters(self) -> bool:
+        """Whether one of the filters that phones collapse is in use."""
+        return any(getattr(self.params, name, None) for name in ("regex", *(one.name for one in self.choices)))
+
+    @property
     def selection_form(self) -> SelectionForm | None:
         """The fields that select queues by name, if the list has these filters."""
         if "include" not in self.filter_names:

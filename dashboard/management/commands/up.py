@@ -35,7 +35,7 @@ class Command(ServiceCommand):
 
     help = (
         "Start Warren: migrate the database and create the first administrator if needed, then run the web, worker "
-        "and jobs processes."
+        "and jobs processes. To change the port (8000) or the host (127.0.0.1), set WARREN_PORT or WARREN_HOST."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:

@@ -65,7 +65,7 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     history = build_group_history(group, details.events if details else load_failure_group_events(group), notes)
     context = build_scan_context(group.broker, group.vhost, group.queue, status) | {
         "group": group,
-        "name": details.summary.name if details else group.title or "Failure group",
+        "name": details.summary.heading if details else group.title or "Failure group",
         "details": details,
         "history": history,
         "elsewhere": group.scanned.filter(scan__in=other, count__gt=0).first(),

@@ -251,13 +251,12 @@ _ALL: tuple[QueueColumn, ...] = (
         cell=lambda line: Cell(text="") if line.collected is None else render_count_cell(line, "collected"),
         css="num m0",
     ),
-    # These two matter most after the backlog, so they stay visible on narrow screens.
+    # Lag matters most after the backlog, so it stays visible on phones.
     build_metric_column(
         "time_lag",
         "Lag",
         "Consumer lag: the age of the oldest ready or unacked message",
         _render_lag_cell,
-        css="p2",
         depends_on=lambda line: line.get_metric("lag_source"),
     ),
     QueueColumn(key="lag_source", measure="lag_source"),

@@ -1,6 +1,8 @@
 // Expands and collapses a problem by submitting the filter form. Every request for the list then has both the latest
 // filters and the expanded problem, so the newest request can replace the others.
 
+import "./focus.js";
+
 document.addEventListener("click", (event) => {
   const toggle = event.target.closest("[data-expand]");
   if (!toggle) return;

@@ -185,3 +185,19 @@ def test_list_never_scrolls_horizontally(
     if width == 360:
         expect(page.locator("tbody .sub").first).to_be_visible()
         expect(page.locator("th", has_text="Vhost")).to_be_hidden()
+
+
+def test_phone_shows_rows_and_lag_before_the_filters(
+    page: Page, server: DashboardServer, vhost: str, filled: object
+) -> None:
+    page.set_viewport_size({"width": 360, "height": 740})
+    open_queue_list(page, server, vhost)
+    assert page.locator("tbody tr").first.bounding_box()["y"] < 330
+    expect(page.locator("th", has_text="Lag")).to_be_in_viewport(ratio=0.95)
+    queue_type = page.get_by_role("combobox", name="Type")
+    expect(queue_type).to_be_hidden()
+    page.get_by_role("button", name="Filters").click()
+    queue_type.select_option("classic")
+    expect(page).to_have_url(re.compile("type=classic"))
+    page.reload()
+    expect(queue_type).to_be_visible()
