@@ -203,7 +203,7 @@ SECTIONS = (
         "dashboard",
         "b",
         (
-            Page("Dashboards", "dashboards", subpages=("dashboard*",)),
+            Page("Dashboards", "dashboards", subpages=("dashboard*",), scope_in_query=True, scoped_subpage="dashboard"),
             Page("Charts", "charts", scope_in_query=True, manual="charts.html", key="h"),
         ),
         manual="charts.html#dashboards",

@@ -99,13 +99,14 @@ class Navigation:
         self.section = located[0] if located else None
         self.page = located[1] if located else None
         self._is_menu_page = self.page is not None and url_name in {self.page.everywhere, self.page.of_broker}
+        self._is_scoped_subpage = self.page is not None and url_name == self.page.scoped_subpage
         self._in_url = in_url
         self.scope = restrict_scope_to_user_access(self._choose_scope(remembered), rights, self._rows)
 
     def _choose_scope(self, remembered: Scope | None) -> Scope:
         if self._page_uses_selected_broker and self.page is not None and not self.page.ignores_vhost:
             return self._in_url
-        if remembered is None or not remembered.contains(self._in_url):
+        if self._is_scoped_subpage or remembered is None or not remembered.contains(self._in_url):
             return self._in_url
         return Scope(self._in_url.broker_id, remembered.vhost) if self._page_uses_selected_broker else remembered
 
@@ -263,6 +264,8 @@ class Navigation:
         The user stays on the same page if possible. Otherwise, the URL leads to another page in the same sidebar
         section, or to the Overview page.
         """
+        if self.page and self._is_scoped_subpage:
+            return f"?{self.page.build_url(scope).partition('?')[2]}"
         allowed = self.list_allowed_pages(self.section, scope) if self.section else []
         pages = [page for page in allowed if page.of_broker or page.scope_in_query]
         if self.page in pages:
@@ -272,7 +275,7 @@ class Navigation:
     @property
     def keeps_filters(self) -> bool:
         """Whether the page keeps its filters when the user switches to another broker or vhost."""
-        return self._is_menu_page and self.page is not None and self.page.keeps_filters
+        return self._is_scoped_subpage or (self._is_menu_page and self.page is not None and self.page.keeps_filters)
 
     @cached_property
     def brokers(self) -> list[BrokerChoice]:
@@ -347,7 +350,7 @@ class Navigation:
         """
         broker_id = self._in_url.broker_id
         shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "brokers"
-        if not shown or self._url_name in _FORMS:
+        if not shown or self._is_scoped_subpage or self._url_name in _FORMS:
             return None
         return build_stale_data_warning(self.rights, self._rows.values(), self._now_ms, broker_id)
 

@@ -49,6 +49,8 @@ class Page:
     keeps_filters: bool = False
     # The page has no URL for one broker, but starts with the scope in `?broker=` and `?vhost=`.
     scope_in_query: bool = False
+    # The URL name of a subpage that also follows these parameters, and warns about stale data itself.
+    scoped_subpage: str = ""
     # The manual's page, if it isn't the section's.
     manual: str = ""
     # The label of the page whose tab this page shares. A switch leads from one to the other.
