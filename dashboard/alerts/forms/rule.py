@@ -53,6 +53,7 @@ from dashboard.alerts.queries.thresholds import (
 )
 from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
+from dashboard.core.forms.search_select import SearchSelect
 
 _PREDICT = {"": "None", "1h": "Value in 1 h", "6h": "Value in 6 h", "1d": "Value in 1 day"}
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
@@ -133,7 +134,10 @@ class RuleForm(SelectionForm):
             sides = {"above": "true", "below": "false"}
         self.fields |= {
             "measure": fields.OpenChoice(
-                "Metric", choices=build_metric_choices(self.kind, self.measure), attrs=_MEASURE_ATTRS
+                "Metric",
+                choices=build_metric_choices(self.kind, self.measure),
+                attrs=_MEASURE_ATTRS,
+                widget=SearchSelect,
             ),
             "compare": fields.OpenChoice(choices=sides, attrs={"class": "grow", **_MEASURE_ATTRS}),
             "predict": fields.OpenChoice(

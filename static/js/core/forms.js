@@ -1,5 +1,6 @@
 // When the server rejects a form, merge its error messages into the page and keep all input, including passwords.
 
+import "./search_select.js";
 import { morph } from "./morph.js";
 import { showToast } from "./toasts.js";
 
