@@ -116,7 +116,7 @@ def _get_user_awaiting_two_factor_setup(request: HttpRequest) -> User | None:
 def _is_user_initiated_request(request: HttpRequest) -> bool:
     """Return whether the user triggered the request, as opposed to a page refreshing itself."""
     headers = request.headers
-    if "Warren-Refresh" in headers or _is_htmx_request(request):
+    if "Warren-Refresh" in headers or "Warren-Prefetch" in headers or _is_htmx_request(request):
         return False
     return "Warren-Activity" in headers or request.method != "GET" or "text/html" in headers.get("Accept", "")
 

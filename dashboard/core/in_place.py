@@ -1,21 +1,32 @@
-"""Server-side support for dialogs and background page refreshes (dialogs.js and refresh.js)."""
+"""Server-side support for dialogs, background refreshes and navigation in place (static/js/core/)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeVar
 
+from django.conf import settings
 from django.contrib.messages import get_messages
-from django.http import HttpRequest
+from django.contrib.staticfiles.storage import staticfiles_storage
+from django.http import HttpRequest, HttpResponse
 from django.http.response import HttpResponseBase, HttpResponseRedirectBase
+from django.utils import timezone
+from django.utils.crypto import salted_hmac
 
 from dashboard.core.responses import sanitize_local_path
+from dashboard.core.version import get_version
+
+View = TypeVar("View", bound=Callable[..., HttpResponseBase])
 
 # Sent with a dialog's requests: the URL of the page behind the dialog.
 DIALOG_HEADER: Final = "Warren-Dialog"
 # Sent when a live page refreshes itself.
 REFRESH_HEADER: Final = "Warren-Refresh"
+# Sent when a tab opens a page in place: the tab's `compute_page_context`.
+NAVIGATION_HEADER: Final = "Warren-Navigation"
+# Also sent if the user hasn't clicked yet.
+PREFETCH_HEADER: Final = "Warren-Prefetch"
 
 
 def get_dialog_parent_url(request: HttpRequest) -> str:
@@ -33,16 +44,37 @@ def messages(request: HttpRequest) -> dict[str, object]:
     refreshes in the background could otherwise consume a message meant for another tab.
     """
     is_background = request.method == "GET" and any(
-        name in request.headers for name in (DIALOG_HEADER, REFRESH_HEADER, "HX-Request")
+        name in request.headers for name in (DIALOG_HEADER, REFRESH_HEADER, PREFETCH_HEADER, "HX-Request")
     )
     return {"messages": () if is_background else get_messages(request)}
 
 
-class DialogRedirectMiddleware:
-    """Changes the status of redirects to 204 if the request came from a dialog.
+def compute_page_context(request: HttpRequest) -> str:
+    """Return a digest of what a tab's scripts and socket depend on: Warren's version, the session and the time zone."""
+    parts = (
+        get_version(),
+        getattr(staticfiles_storage, "manifest_hash", ""),
+        request.COOKIES.get(settings.SESSION_COOKIE_NAME),
+        timezone.get_current_timezone_name(),
+    )
+    return salted_hmac(__name__, repr(parts), algorithm="sha256").hexdigest()[:16]
 
-    The Location header is kept. The dialog's JavaScript needs that header, and `fetch` doesn't expose it for a real
-    redirect.
+
+def page_context(request: HttpRequest) -> dict[str, object]:
+    return {"page_context": lambda: compute_page_context(request)}
+
+
+def allow_prefetch(view: View) -> View:
+    """Let browsers request a page before the click. The view must not read messages or write an audit entry."""
+    view.allows_prefetch = True  # type: ignore[attr-defined]
+    return view
+
+
+class InPlaceMiddleware:
+    """Answers 204 if a script can't show the response in place.
+
+    A redirect keeps its Location header, which `fetch` doesn't expose for a real redirect. Without that header, 204
+    means that the browser has to load the URL itself. The view hasn't run then, so it doesn't run twice.
     """
 
     def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
@@ -50,6 +82,19 @@ class DialogRedirectMiddleware:
 
     def __call__(self, request: HttpRequest) -> HttpResponseBase:
         response = self.get_response(request)
-        if DIALOG_HEADER in request.headers and isinstance(response, HttpResponseRedirectBase):
+        is_in_place = DIALOG_HEADER in request.headers or NAVIGATION_HEADER in request.headers
+        if is_in_place and isinstance(response, HttpResponseRedirectBase):
             response.status_code = HTTPStatus.NO_CONTENT
         return response
+
+    def process_view(self, request: HttpRequest, view: object, *_arguments: object) -> HttpResponse | None:
+        if NAVIGATION_HEADER not in request.headers or _can_show_in_place(request, view):
+            return None
+        return HttpResponse(status=HTTPStatus.NO_CONTENT)
+
+
+def _can_show_in_place(request: HttpRequest, view: object) -> bool:
+    if PREFETCH_HEADER in request.headers and not hasattr(view, "allows_prefetch"):
+        return False
+    is_page = request.resolver_match is not None and request.resolver_match.namespace == "pages"
+    return is_page and request.headers[NAVIGATION_HEADER] == compute_page_context(request)

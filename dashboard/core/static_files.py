@@ -66,6 +66,8 @@ class HashedStorage(CompressedManifestStaticFilesStorage):  # type: ignore[misc]
     are not rewritten, because scanning those files is slow.
     """
 
+    # Each level of imports can take one pass.
+    max_post_process_passes = 20
     support_js_module_import_aggregation = True
     _js_module_import_aggregation_patterns = (
         "js/*.js",

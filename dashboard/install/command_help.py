@@ -6,11 +6,10 @@ This module doesn't use Django, so that showing help needs no settings and creat
 from __future__ import annotations
 
 import textwrap
-import tomllib
-from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
-from dashboard.core.config.data_folder import BASE_DIR, COMMAND
+from dashboard.core.config.data_folder import COMMAND
+from dashboard.core.version import get_version
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 
 # All of Warren's commands, grouped by purpose.
@@ -62,12 +61,7 @@ COMMANDS: Final = {
 
 
 def get_version_string() -> str:
-    """Return Warren's name and version. In a source checkout, the version comes from pyproject.toml."""
-    try:
-        return f"Warren {version('warren')}"
-    except PackageNotFoundError:
-        project = tomllib.loads((BASE_DIR / "pyproject.toml").read_text())["project"]
-        return f"Warren {project['version']}"
+    return f"Warren {get_version()}"
 
 
 def format_command_overview() -> str:

@@ -8,10 +8,12 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import wraps
+from itertools import product
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Locator, Page, Playwright, expect, sync_playwright
 
 from tests.support.dashboard_server import ADMIN, DashboardServer
 from tests.support.downloads import skip_unavailable
@@ -57,6 +59,28 @@ def find_chromium() -> str | None:
     return given or next(filter(None, map(shutil.which, _PROGRAMS)), None)
 
 
+def launch_chromium(playwright: Playwright) -> Browser:
+    path = find_chromium()
+    if path is None:
+        skip_unavailable("No Chromium. Install it, or set WARREN_TEST_CHROMIUM to its path.")
+    # Chromium refuses to run its sandbox as root.
+    return playwright.chromium.launch(executable_path=path, args=_ARGUMENTS, chromium_sandbox=os.geteuid() != 0)
+
+
+def _wait_for_next_page_after(action: Callable[..., Any]) -> Callable[..., Any]:
+    """Make an action wait for a page that it opens in place, as Playwright does for a full page load."""
+
+    @wraps(action)
+    def run_and_wait(target: Page | Locator, *arguments: Any, **options: Any) -> Any:
+        result = action(target, *arguments, **options)
+        if not options.get("no_wait_after"):
+            page = target.page if isinstance(target, Locator) else target
+            page.locator("html[data-navigating]").wait_for(state="detached")
+        return result
+
+    return run_and_wait
+
+
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     """One Chromium per test module.
@@ -64,17 +88,12 @@ def browser() -> Iterator[Browser]:
     Playwright keeps an event loop running in this thread, so Django's async safety check is disabled. The module scope
     keeps that loop away from other tests.
     """
-    path = find_chromium()
-    if path is None:
-        skip_unavailable("No Chromium. Install it, or set WARREN_TEST_CHROMIUM to its path.")
     with pytest.MonkeyPatch.context() as patch, sync_playwright() as playwright:
         patch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
-        running = playwright.chromium.launch(
-            executable_path=path,
-            args=_ARGUMENTS,
-            # Chromium refuses to run its sandbox as root.
-            chromium_sandbox=os.geteuid() != 0,
-        )
+        for owner, name in product((Page, Locator), ("click", "press")):
+            patch.setattr(owner, name, _wait_for_next_page_after(getattr(owner, name)))
+        patch.setattr(Page, "go_back", _wait_for_next_page_after(Page.go_back))
+        running = launch_chromium(playwright)
         yield running
         running.close()
 

@@ -28,7 +28,7 @@ from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
 from dashboard.core.batch import share_results_within_request
-from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.in_place import allow_prefetch, get_dialog_parent_url
 from dashboard.queues.queries.charts import (
     CHART_KEYS,
     build_queue_chart_target,
@@ -52,6 +52,7 @@ from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.timeline.views.timeline import build_activity_context
 
 
+@allow_prefetch
 @require_safe
 @share_results_within_request()
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:

@@ -10,7 +10,9 @@ import { watchLegends } from "./legend.js";
 import { loadPlotly } from "./library.js";
 import { drawMarks, watchMarks } from "./marks.js";
 import { assignColors, watchTheme } from "./theme.js";
+import { warmUpWhenIdle } from "./warm_up.js";
 import { duration } from "../core/duration.js";
+import { onPage } from "../core/page.js";
 import {
   advanceLiveRange,
   buildRangeUrl,
@@ -263,7 +265,6 @@ function zoom(chart, range) {
 // Events
 
 watchTheme(redrawAll);
-watchMarks(() => listCharts().forEach((chart) => scheduleDraw(chart, false)));
 watchLegends(chartsByKey, scheduleDraw);
 for (const name of ["pointerup", "pointercancel"]) {
   addEventListener(name, () => {
@@ -290,4 +291,10 @@ setInterval(() => {
   const range = getTimeRange();
   if (range?.range && getServerTime() - range.end > IDLE_MS) advance(getServerTime());
 }, IDLE_MS / 2);
-syncCharts();
+onPage((signal) => {
+  // The previous page's charts may have the same keys, but show another object.
+  for (const [key, chart] of chartsByKey) removeChart(key, chart);
+  watchMarks(() => listCharts().forEach((chart) => scheduleDraw(chart, false)), signal);
+  syncCharts();
+});
+warmUpWhenIdle(() => libraryRequested);

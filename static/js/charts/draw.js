@@ -4,7 +4,7 @@ import { paintBands } from "./bands.js";
 import { figureOf } from "./figure.js";
 import { findExtremes, getColumn, listShownTraces } from "./values.js";
 
-const CONFIG = { displayModeBar: false, doubleClick: false, showTips: false, responsive: false };
+export const CONFIG = { displayModeBar: false, doubleClick: false, showTips: false, responsive: false };
 
 export function drawChart(chart) {
   const { element, area, threshold } = chart;

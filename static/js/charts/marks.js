@@ -9,9 +9,13 @@ const MARKS_ID = "chart-marks";
 const SVG = "http://www.w3.org/2000/svg";
 // Markers that are closer than this share one flag.
 const NEAR_PX = 25;
-// A flag has a label if the chart is this wide, and the next flag is this far away.
+// A label needs this much space. On a narrower chart, only alerts and deploys have one.
 const LABELED_CHART_PX = 560;
 const LABEL_PX = 76;
+const BADGE_PX = 24;
+// The label of an alert or a deploy may take this much space from its neighbors.
+const NAMED_PX = 150;
+const [ALERT, DEPLOY, OTHER] = [0, 1, 2];
 // A shared flag's tooltip lists this many events.
 const MAX_LISTED = 6;
 const RETRY_MS = 10_000;
@@ -37,16 +41,17 @@ function listMarks(chart) {
   return chart.markIndexes?.map((index) => all[index]) ?? all;
 }
 
-/** Call `onChange` when the markers change. */
-export function watchMarks(onChange) {
+/** Call `onChange` when the markers change, until the page's `signal` aborts. */
+export function watchMarks(onChange, signal) {
+  [fetched, cachedJson, marks] = [null, "", []];
   const element = document.getElementById(MARKS_ID);
   if (element) new MutationObserver(onChange).observe(element, TEXT_CHANGES);
   const deferred = document.getElementById("deferred-marks");
-  if (deferred) fetchMarksOnChange(deferred, onChange);
+  if (deferred) fetchMarksOnChange(deferred, onChange, signal);
 }
 
 /** Fetch the markers now, and whenever a live update writes another version into `element`. */
-function fetchMarksOnChange(element, onChange) {
+function fetchMarksOnChange(element, onChange, signal) {
   const url = new URL(element.dataset.url, location.href);
   url.searchParams.set("part", "markers");
   let pending = Promise.resolve();
@@ -55,7 +60,7 @@ function fetchMarksOnChange(element, onChange) {
   async function load() {
     clearTimeout(retry);
     if (fetched?.version === element.textContent) return;
-    const response = await fetch(url);
+    const response = await fetch(url, { signal });
     if (!response.ok) throw new Error(`HTTP ${response.status}`);
     fetched = await response.json();
     onChange();
@@ -63,6 +68,7 @@ function fetchMarksOnChange(element, onChange) {
 
   function enqueue() {
     pending = pending.then(load).catch((error) => {
+      if (signal.aborted) return;
       console.warn("Could not load the chart markers.", error);
       retry = setTimeout(enqueue, RETRY_MS);
     });
@@ -70,7 +76,7 @@ function fetchMarksOnChange(element, onChange) {
 
   new MutationObserver(enqueue).observe(element, TEXT_CHANGES);
   // Without a WebSocket, there are only page refreshes.
-  document.addEventListener("htmx:load", (event) => event.target.id === "main" && enqueue());
+  document.addEventListener("htmx:load", (event) => event.target.id === "main" && enqueue(), { signal });
   enqueue();
 }
 
@@ -84,15 +90,17 @@ export function drawMarks(chart) {
   drawSpans(area.querySelector(".plot-periods"), periods, range);
   const width = plot.width - plot.left - plot.right;
   const flags = groupMarks(visible, range, width);
+  allotLabelSpace(flags, width);
   resizeLayer(area.querySelector(".plot-marks"), flags.length, createFlag).forEach((flag, index) => {
     const [button, lines] = flag.children;
-    const { x, marks: shared } = flags[index];
-    const space = (flags[index + 1]?.x ?? width + 24) - x;
+    const { x, marks: shared, space, isFlipped } = flags[index];
+    button.toggleAttribute("data-flipped", isFlipped);
     button.style.left = `${(100 * x) / width}%`;
     button.style.maxWidth = `${space}px`;
     // The label of a gap must not reach below the data that follows it.
     const gapWidth = shared[0].kind === "gap" ? (toPercent(range, shared[0].end) / 100) * width - x : Infinity;
-    button.lastElementChild.hidden = plot.width < LABELED_CHART_PX || Math.min(space, gapWidth) < LABEL_PX;
+    const isMinor = plot.width < LABELED_CHART_PX && rank(shared[0]) === OTHER;
+    button.lastElementChild.hidden = isMinor || Math.min(space, gapWidth) < LABEL_PX;
     fillFlag(button, shared);
     drawSpans(lines, shared.slice(0, MAX_LISTED), range);
   });
@@ -120,15 +128,37 @@ function drawSpans(layer, spans, range) {
   });
 }
 
+function rank(mark) {
+  if (mark.kind === "incident") return ALERT;
+  return ["deploy", "rollback"].includes(mark.icon) ? DEPLOY : OTHER;
+}
+
+// A flag's first marker is the most important. Lesser events just after an alert or a deploy join its flag.
 function groupMarks(visible, range, width) {
   const flags = [];
   for (const mark of visible.sort((a, b) => a.at - b.at)) {
     const x = (toPercent(range, mark.at) / 100) * width;
     const last = flags.at(-1);
-    if (last && x - last.x < NEAR_PX) last.marks.push(mark);
-    else flags.push({ x, marks: [mark] });
+    const reach = last && rank(mark) === OTHER && rank(last.marks[0]) !== OTHER ? LABEL_PX : NEAR_PX;
+    if (!last || x - last.x >= reach) flags.push({ x, marks: [mark] });
+    else if (rank(mark) < rank(last.marks[0])) last.marks.unshift(mark);
+    else last.marks.push(mark);
   }
+  for (const flag of flags) flag.marks.sort((a, b) => rank(a) - rank(b) || a.at - b.at);
   return flags;
+}
+
+// A label extends to the next flag. That of an alert or a deploy flips to the left if there is more space there.
+function allotLabelSpace(flags, width) {
+  flags.forEach((flag, index) => {
+    const previous = flags[index - 1];
+    const isPreviousNamed = previous && !previous.isFlipped && rank(previous.marks[0]) !== OTHER;
+    const after = (flags[index + 1]?.x ?? width + BADGE_PX) - flag.x;
+    const before = flag.x - (previous?.x ?? -BADGE_PX) - (isPreviousNamed ? NAMED_PX - BADGE_PX : 0);
+    flag.isFlipped = rank(flag.marks[0]) !== OTHER && after < NAMED_PX && before > after;
+    flag.space = flag.isFlipped ? Math.min(before, 2 * NAMED_PX) : after;
+    if (flag.isFlipped && previous && !previous.isFlipped) previous.space -= flag.space - BADGE_PX;
+  });
 }
 
 function fillFlag(button, shared) {
@@ -138,7 +168,7 @@ function fillFlag(button, shared) {
   const [badge, label] = button.children;
   const single = shared.length === 1;
   button.dataset.tip = tip;
-  button.dataset.kind = shared.some((mark) => mark.kind === "incident") ? "incident" : shared[0].kind;
+  button.dataset.kind = shared[0].kind;
   button.setAttribute("aria-label", tip);
   badge.replaceChildren(single ? createIcon(shared[0].icon) : shared.length > 9 ? "9+" : String(shared.length));
   const [first, ...others] = new Set(shared.map((mark) => mark.label));

@@ -2,13 +2,15 @@
 // order is frozen and the table shows how many rows would move. If rows are added or removed, the server renders them.
 
 import { morphChildren } from "../core/morph.js";
+import { onPage } from "../core/page.js";
 
 // The minimum time between requests for a table's rows.
 const MIN_INTERVAL_MS = 1000;
 const TIMEOUT_MS = 30_000;
 
 const tables = new WeakMap();
-let deferred = new Set();
+const deferred = new Set();
+onPage(() => deferred.clear());
 
 /** Sort a table body to match the row keys in `order`, as soon as the user isn't interacting with it. */
 export function setRowOrder(body, order, { swapped, signedOut }) {

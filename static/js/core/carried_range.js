@@ -3,6 +3,7 @@
 // rendered.
 
 import { setCookie } from "./cookies.js";
+import { onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
 import {
   RANGE_PARAMS,
@@ -18,9 +19,9 @@ const COOKIE_SECONDS = 3;
 
 const rangePages = new RegExp(document.body.dataset.rangePages ?? "^$");
 export const isRangePage = (url) => url.origin === location.origin && rangePages.test(url.pathname);
-const setsRange = Boolean(getTimeRange()) && isRangePage(location);
+let setsRange;
 // A link with a range that this page has shown is only outdated. A link with any other range means that specific time.
-const replaceable = new Set([""]);
+let replaceable;
 
 /** Return this tab's range as a query string, which is empty until the user chooses a range. */
 export function getCarriedQuery() {
@@ -77,7 +78,11 @@ function addRangeFields({ target: form, formData }) {
   for (const [name, value] of new URLSearchParams(getCarriedQuery())) formData.set(name, value);
 }
 
-remember();
+onPage(() => {
+  setsRange = Boolean(getTimeRange()) && isRangePage(location);
+  replaceable = new Set([""]);
+  remember();
+});
 addEventListener("pageshow", remember);
 document.addEventListener("warren:window", remember);
 for (const type of ["click", "auxclick", "contextmenu"]) document.addEventListener(type, prepareLink, true);

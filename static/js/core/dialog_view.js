@@ -1,8 +1,12 @@
 // The modal dialog that dialogs.js fills with another page's content.
 
+import { getPageSignal, onPage } from "./page.js";
+import { addSheets, loadScripts } from "./page_assets.js";
+
 const FIELDS = "input:not([type=hidden], [type=checkbox], [type=radio], [readonly]), textarea:not([readonly])";
 
 let dialog = null;
+onPage(() => (dialog = null));
 
 /** Return the open dialog, or null. */
 export function getDialog() {
@@ -74,22 +78,6 @@ function keepSecrets(box) {
   }
 }
 
-/** Load the page's style sheets or scripts that this document doesn't have yet. */
-function loadMissing(page, selector, attribute) {
-  const loaded = new Set([...document.querySelectorAll(selector)].map((node) => node.getAttribute(attribute)));
-  const missing = [...page.head.querySelectorAll(selector)].filter((node) => !loaded.has(node.getAttribute(attribute)));
-  return Promise.all(
-    missing.map((node) => {
-      // A script that DOMParser created never runs.
-      const copy = document.createElement(node.localName);
-      for (const { name, value } of node.attributes) copy.setAttribute(name, value);
-      copy.async = false;
-      document.head.append(copy);
-      return new Promise((resolve, reject) => Object.assign(copy, { onload: resolve, onerror: reject }));
-    }),
-  );
-}
-
 function fill(box) {
   if (!dialog) open();
   const heading = box.querySelector(".dialog__h");
@@ -124,7 +112,9 @@ function focusFirst() {
 
 /** Show a page that was loaded from `url`. */
 export async function showPage(page, url) {
-  await loadMissing(page, "link[rel=stylesheet]", "href");
+  const signal = getPageSignal();
+  await addSheets(page);
+  signal.throwIfAborted();
   const box = document.adoptNode(extractContent(page));
   resolveUrls(box, url);
   fill(box);
@@ -132,7 +122,7 @@ export async function showPage(page, url) {
   window.htmx.process(shown);
   shown.dispatchEvent(new CustomEvent("htmx:load", { bubbles: true, detail: { elt: shown } }));
   focusFirst();
-  await loadMissing(page, "script[src]", "src");
+  await loadScripts(page);
 }
 
 /** Show an error above the dialog's fields, which keep their values. Without a dialog, open one named `title`. */

@@ -4,6 +4,8 @@
 
 import { carryRange } from "./carried_range.js";
 import { getDialog, showError, showPage } from "./dialog_view.js";
+import { revisit, visit } from "./navigation/visit.js";
+import { getPageSignal, onPage } from "./page.js";
 
 const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
 
@@ -16,7 +18,7 @@ const parse = async (response) => new DOMParser().parseFromString(await response
 
 function request(url, options = {}) {
   const headers = { Accept: "text/html", "Warren-Dialog": location.pathname + location.search };
-  return fetch(url, { ...options, headers, cache: "no-store" });
+  return fetch(url, { ...options, headers, signal: getPageSignal(), cache: "no-store" });
 }
 
 /** Return whether `url` and `other` are the same page, ignoring parameters that only `other` has, such as filters. */
@@ -29,10 +31,8 @@ function isPage(url, other) {
 function finish(url) {
   const cancel = [...(getDialog()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
   const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
-  if (!stays) location.assign(carryRange(url.href));
-  // Reloading keeps the scroll position, but would repeat a POST.
-  else if ("reloadable" in document.body.dataset) location.reload();
-  else location.replace(location.pathname + location.search);
+  if (stays) revisit();
+  else visit(carryRange(url.href));
 }
 
 async function refreshToken(body) {
@@ -84,11 +84,13 @@ async function load(trigger, url, body) {
   if (busy) return;
   setBusy([trigger, getDialog()].filter(Boolean));
   const title = trigger.textContent.trim().replace(/…$/, "") || "Error";
+  const signal = getPageSignal();
   let isLeaving = false;
   try {
     if (body && tokenMayBeStale) await refreshToken(body);
     isLeaving = await handleResponse(await request(url, body && { method: "POST", body }), title, Boolean(body));
   } catch (error) {
+    if (signal.aborted) return;
     console.warn(error);
     showError(title, `Warren is not responding. ${body ? UNCERTAIN : "Check your connection and try again."}`);
   }
@@ -121,6 +123,7 @@ document.addEventListener("submit", (event) => {
   load(submitter ?? form, url, method === "post" ? data : undefined);
 });
 
+onPage(() => setBusy(null));
 // The Back button can restore the page as it was left, in the middle of a request.
 addEventListener("pageshow", (event) => {
   if (!event.persisted) return;

@@ -1,11 +1,14 @@
 // Stops htmx's polling once a poll has started a reload or a redirect. Each further response would start that
 // navigation again, so a page that loads more slowly than the poll interval would never appear.
 
+import { onPage } from "./page.js";
+
 const POLLS = '[hx-trigger*="every"], [hx-trigger*="load"]';
 // Polling resumes if the page is still open after this long, because the user may have canceled the navigation.
 const RESUME_AFTER_MS = 60_000;
 
 let resumesAt = 0;
+onPage(() => (resumesAt = 0));
 
 function cancelIfLeaving(event) {
   if (event.target.matches(POLLS) && performance.now() < resumesAt) event.preventDefault();

@@ -1,6 +1,7 @@
 // Fetches the page again when its shape (the set of rows, notes and warnings) changes, and merges the differences.
 
 import { morph } from "./morph.js";
+import { getPageSignal } from "./page.js";
 import { isInteracting } from "../common/rows.js";
 
 // Throttles refreshes of a page whose shape changes constantly.
@@ -16,9 +17,10 @@ const TIMEOUT_MS = 60_000;
 /**
  * Return three functions. `want(element, shape)` schedules a refresh if a subscribed element has a different shape.
  * `fetchNow()` refreshes immediately and returns whether the request succeeded. `after` is called after each refresh.
- * `isBehind()` returns whether a necessary refresh is failing or overdue.
+ * `isBehind()` returns whether a necessary refresh is failing or overdue. They end with the current page.
  */
 export function createPageRefresher({ after, signedOut }) {
+  const pageSignal = getPageSignal();
   // Wanted and already requested shapes, by element ID. Requesting the same shape again could loop forever.
   const wanted = new Map();
   let requested = new Map();
@@ -47,7 +49,7 @@ export function createPageRefresher({ after, signedOut }) {
   async function refresh() {
     timer = 0;
     // A hidden tab receives the full state when it becomes visible, which calls want() again.
-    if (document.hidden || !wanted.size) return;
+    if (document.hidden || !wanted.size || pageSignal.aborted) return;
     inFlight = true;
     lastRequestAt = performance.now();
     requested = new Map(wanted);
@@ -63,6 +65,7 @@ export function createPageRefresher({ after, signedOut }) {
       const signal = AbortSignal.timeout(TIMEOUT_MS);
       const response = await fetch(location.href, { headers, signal, cache: "no-store" });
       const html = await response.text();
+      if (pageSignal.aborted) return false;
       if (response.redirected && new URL(response.url).pathname !== location.pathname) signedOut();
       // The user changed a filter in the meantime, so this response is outdated.
       else if (location.search !== query) requested.clear();

@@ -1,6 +1,8 @@
 // The time picker's buttons and popover. The server parses and formats all times (dashboard/core/time_range/views.py).
 
 import { getCarriedQuery, isRangePage } from "./carried_range.js";
+import { visit } from "./navigation/visit.js";
+import { onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
 import {
   advanceLiveRange,
@@ -14,13 +16,13 @@ import {
 
 const FOCUS_KEY = "time-picker-focus";
 
-const popover = document.getElementById("time-popover");
-const presets = [...(popover?.querySelectorAll("[data-preset]") ?? [])];
+let popover;
+let presets;
+let renderedLabel;
 // A live update can replace the buttons, so they are looked up each time.
 const getButtons = () => [...document.querySelectorAll("#time-picker button")];
 const getLabel = () => document.querySelector("[data-time-label]");
 const getField = (name) => document.getElementById(`time-${name}`);
-const renderedLabel = getLabel()?.textContent;
 
 /** Move the start and the end by fractions of the range's length, but not into the future. */
 function move(startShift, endShift) {
@@ -34,7 +36,7 @@ function move(startShift, endShift) {
 function zoomOut() {
   const { range, span } = getTimeRange();
   const longer = range && presets.find(({ dataset }) => Number(dataset.span) > span);
-  if (longer) location.assign(buildRangeUrl({ range: longer.dataset.preset }));
+  if (longer) visit(buildRangeUrl({ range: longer.dataset.preset }));
   else move(-0.5, 0.5);
 }
 
@@ -70,10 +72,11 @@ async function applyForm(event) {
   event.preventDefault();
   const fields = [...event.target.querySelectorAll(".input")];
   const { params, errors } = await describeRange(Object.fromEntries(fields.map(({ name, value }) => [name, value])));
+  if (!fields[0].isConnected) return;
   showErrors(errors ?? {});
   if (errors) return;
   popover.hidePopover();
-  location.assign(buildRangeUrl(params));
+  visit(buildRangeUrl(params));
 }
 
 async function showRange() {
@@ -135,10 +138,10 @@ function addCalendar(button) {
 }
 
 // Many changes load a new page. Keyboard users continue on the button that they used.
-function saveFocus() {
+function saveFocus(pathname) {
   const focused = document.querySelector(":focus-visible");
   const button = popover.contains(focused) ? getLabel()?.parentElement : focused;
-  saveTabValue(FOCUS_KEY, `${location.pathname} ${getButtons().indexOf(button)}`);
+  saveTabValue(FOCUS_KEY, `${pathname} ${getButtons().indexOf(button)}`);
 }
 
 function restoreFocus() {
@@ -147,16 +150,23 @@ function restoreFocus() {
   saveTabValue(FOCUS_KEY, "");
 }
 
-if (popover) {
+document.addEventListener("click", ({ target }) => {
+  ACTIONS[target.closest?.("[data-time-action]")?.dataset.timeAction]?.();
+});
+
+onPage((signal) => {
+  popover = document.getElementById("time-popover");
+  presets = [...(popover?.querySelectorAll("[data-preset]") ?? [])];
+  if (!popover) return;
+  renderedLabel = getLabel()?.textContent;
   markTopBar();
   restoreFocus();
-  addEventListener("pagehide", saveFocus);
-  document.addEventListener("warren:window", showRange);
-  document.addEventListener("click", ({ target }) => {
-    ACTIONS[target.closest?.("[data-time-action]")?.dataset.timeAction]?.();
-  });
+  const { pathname } = location;
+  addEventListener("pagehide", () => saveFocus(pathname), { signal });
+  signal.addEventListener("abort", () => saveFocus(pathname));
+  document.addEventListener("warren:window", showRange, { signal });
   popover.addEventListener("beforetoggle", prepareToOpen);
   popover.addEventListener("submit", applyForm);
   popover.addEventListener("keydown", movePresetFocus);
   popover.querySelectorAll("[data-calendar]").forEach(addCalendar);
-}
+});

@@ -3,6 +3,8 @@
 // A range is `{ start, end, range }`, in Unix milliseconds. `range` names a live range, such as "1h", and is empty for
 // a fixed one. `warren:window` is dispatched on the document when the user changes the range without leaving the page.
 
+import { revisit, visit } from "./navigation/visit.js";
+import { onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
 
 export const RANGE_PARAMS = ["range", "from", "to"];
@@ -10,13 +12,13 @@ const SHORTEST_MS = 10_000;
 const LONGEST_MS = 400 * 86_400_000;
 const LAST_LIVE_KEY = "last-live-range";
 
-const config = JSON.parse(document.getElementById("time-config")?.textContent ?? "null");
-const clockOffset = config ? config.now - Date.now() : 0;
-const renderedQuery = getRangeQuery(location.search);
-let shownQuery = renderedQuery;
+let config;
+let clockOffset;
+let renderedQuery;
+let shownQuery;
 // The range that the page was rendered with. If it is live, it keeps advancing while the user is zoomed in.
-let rendered = config && { start: config.start, end: config.end, span: config.span, range: config.range };
-let zoomed = null;
+let rendered;
+let zoomed;
 
 /** Return the time range, or null if the page has no time picker. */
 export const getTimeRange = () => zoomed ?? rendered;
@@ -61,7 +63,7 @@ export function setFixedRange({ start, end }) {
   const from = Math.round(Math.max(Math.min(start, until - SHORTEST_MS), until - LONGEST_MS));
   const fixed = { start: from, end: until, range: "" };
   const url = buildRangeUrl(getRangeParams(fixed));
-  if (config.reloads) location.assign(url);
+  if (config.reloads) visit(url);
   else show(fixed, url);
 }
 
@@ -69,7 +71,7 @@ export function setFixedRange({ start, end }) {
 export function followLive() {
   if (rendered.range) show(null, buildRangeUrl(config.params));
   // A page that was opened with a fixed range has no subscription for live points.
-  else location.assign(buildRangeUrl(readTabValue(LAST_LIVE_KEY)));
+  else visit(buildRangeUrl(readTabValue(LAST_LIVE_KEY)));
 }
 
 function show(fixed, url) {
@@ -84,10 +86,16 @@ function restoreFromHistory({ state }) {
   if (query === shownQuery) return;
   if (query === renderedQuery) show(null);
   else if (state?.zoomed) show(state.zoomed);
-  else location.reload();
+  else revisit();
 }
 
-if (config) {
-  addEventListener("popstate", restoreFromHistory);
+onPage((signal) => {
+  config = JSON.parse(document.getElementById("time-config")?.textContent ?? "null");
+  rendered = zoomed = null;
+  if (!config) return;
+  clockOffset = config.now - Date.now();
+  renderedQuery = shownQuery = getRangeQuery(location.search);
+  rendered = { start: config.start, end: config.end, span: config.span, range: config.range };
+  addEventListener("popstate", restoreFromHistory, { signal });
   if (config.range) saveTabValue(LAST_LIVE_KEY, getRangeQuery(config.params));
-}
+});

@@ -2,6 +2,8 @@
 // that was rendered in another zone is reloaded once, unless reloading would resubmit a form or lose input.
 
 import { setCookie } from "./cookies.js";
+import { hasEditedForm } from "./edited_forms.js";
+import { onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
 import { showToast } from "./toasts.js";
 
@@ -11,10 +13,9 @@ const ATTEMPT_KEY = "zone-tried";
 const localZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 const renderedZone = document.body.dataset.zone;
 const otherTabs = new BroadcastChannel("warren-zone");
-const editedForms = new Set();
 
 const getChoice = () => (document.cookie.split("; ").includes("warren_zone=utc") ? "utc" : "local");
-const canReload = () => "reloadable" in document.body.dataset && ![...editedForms].some((form) => form.offsetParent);
+const canReload = () => "reloadable" in document.body.dataset && !hasEditedForm();
 
 /** Return false if the page has to stay in another zone. */
 function applyZone() {
@@ -34,9 +35,6 @@ function applyZone() {
   return true;
 }
 
-document.addEventListener("input", ({ target }) => {
-  if (target.form?.matches("[method=post]")) editedForms.add(target.form);
-});
 document.addEventListener("click", ({ target }) => {
   const choice = target.closest?.("[data-zone-choice]")?.dataset.zoneChoice;
   if (!choice) return;
@@ -50,4 +48,4 @@ otherTabs.addEventListener("message", ({ data: choice }) => {
   // Updates to a live page would mix the two zones.
   if (document.querySelector("[data-topic]:not(#late)")) applyZone();
 });
-applyZone();
+onPage(applyZone);

@@ -1,5 +1,7 @@
 // Folds a stack trace's library frames, counts the messages in a list's checked rows, and marks the open message.
 
+import { onPage } from "../core/page.js";
+
 function setFolded(frames, folded) {
   frames.hidden = folded;
   frames.previousElementSibling.hidden = !folded;
@@ -41,4 +43,4 @@ function markOpenMessage() {
 }
 
 window.addEventListener("hashchange", markOpenMessage);
-markOpenMessage();
+onPage(markOpenMessage);

@@ -1,6 +1,7 @@
 // The Watch live page. Only a click starts a tap: after a lost connection, the user decides again.
 
 import { duration } from "../core/duration.js";
+import { onPage } from "../core/page.js";
 import { attachTap } from "../shell/live/live.js";
 import { TapList } from "./tap_list.js";
 
@@ -155,4 +156,4 @@ class TapPage {
   }
 }
 
-if (find("viewer")) new TapPage();
+onPage(() => find("viewer") && new TapPage());

@@ -1,11 +1,13 @@
 // The command palette. The server searches objects, pages and actions; this adds the page's `data-command` elements.
 
+import { onPage } from "../core/page.js";
+
 const DEBOUNCE_MS = 80;
 
-const dialog = document.getElementById("palette");
-const input = document.getElementById("palette-input");
-const list = document.getElementById("palette-options");
-const status = dialog?.querySelector("[role=status]");
+let dialog;
+let input;
+let list;
+let status;
 // The element that each of the page's commands clicks.
 const commandTargets = new WeakMap();
 let timer = 0;
@@ -136,7 +138,18 @@ function handleKey(event) {
   }
 }
 
-if (dialog) {
+function cancelSearch() {
+  clearTimeout(timer);
+  request?.abort();
+  enterPending = false;
+}
+
+onPage((signal) => {
+  dialog = document.getElementById("palette");
+  input = document.getElementById("palette-input");
+  list = document.getElementById("palette-options");
+  status = dialog?.querySelector("[role=status]");
+  if (!dialog) return;
   if (/Mac|iPhone|iPad/.test(navigator.platform)) {
     for (const key of document.querySelectorAll("kbd[data-modifier]")) key.textContent = "⌘";
   }
@@ -159,10 +172,6 @@ if (dialog) {
     if (option || event.target === dialog) dialog.close();
     commandTargets.get(option)?.click();
   });
-  dialog.addEventListener("close", () => {
-    if (dialog.open) return;
-    clearTimeout(timer);
-    request?.abort();
-    enterPending = false;
-  });
-}
+  dialog.addEventListener("close", () => dialog?.open || cancelSearch());
+  signal.addEventListener("abort", cancelSearch);
+});

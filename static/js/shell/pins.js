@@ -1,5 +1,6 @@
 // Favorites and saved views. Every change returns the sidebar's new list, which is also used to update the stars.
 
+import { onPage } from "../core/page.js";
 import { showToast } from "../core/toasts.js";
 
 /** Send a change and show the new pins. Returns an error message, or "" on success. */
@@ -44,8 +45,9 @@ document.addEventListener("click", async (event) => {
   if (error) showToast(error);
 });
 
-const popover = document.getElementById("save-view");
-if (popover) {
+onPage(() => {
+  const popover = document.getElementById("save-view");
+  if (!popover) return;
   const form = popover.querySelector("form");
   const errorLine = form.querySelector("[role=alert]");
   const name = form.elements.namedItem("name");
@@ -67,4 +69,4 @@ if (popover) {
     errorLine.hidden = !errorLine.textContent;
     if (errorLine.hidden) popover.hidePopover();
   });
-}
+});

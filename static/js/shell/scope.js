@@ -1,8 +1,9 @@
 // Remembers the scope for pages whose URL has none, and keeps a list's filters when the scope changes.
 
 import { setCookie } from "../core/cookies.js";
+import { onPage } from "../core/page.js";
 
-const scope = document.querySelector("[data-scope]");
+let scope;
 
 // The active tab rewrites the cookie, so that each tab keeps its own scope.
 function saveScope() {
@@ -20,9 +21,13 @@ function keepFilters(event) {
   link.href = url;
 }
 
-if (scope) {
+onPage((signal) => {
+  scope = document.querySelector("[data-scope]");
+  if (!scope) return;
   if (!document.hidden) saveScope();
-  for (const type of ["focus", "pageshow", "pointerdown"]) addEventListener(type, () => document.hidden || saveScope());
-  addEventListener("beforeunload", saveScope);
+  for (const type of ["focus", "pageshow", "pointerdown"]) {
+    addEventListener(type, () => document.hidden || saveScope(), { signal });
+  }
+  for (const type of ["beforeunload", "click"]) addEventListener(type, saveScope, { signal, capture: true });
   scope.addEventListener("click", keepFilters);
-}
+});

@@ -1,6 +1,7 @@
 // The topology graph: zooming, panning, refreshing metrics and arrow key navigation.
 
 import { morph } from "../core/morph.js";
+import { onPage } from "../core/page.js";
 
 const MIN_ZOOM = 0.1;
 const READABLE_ZOOM = 0.7;
@@ -66,10 +67,8 @@ document.addEventListener("click", (event) => {
   if (event.target.closest("[data-full-screen]")) toggleFullScreen();
 });
 
-if (!document.fullscreenEnabled) document.querySelector("[data-full-screen]")?.remove();
-
 document.addEventListener("fullscreenchange", () => {
-  document.querySelector("[data-full-screen]").setAttribute("aria-pressed", Boolean(document.fullscreenElement));
+  document.querySelector("[data-full-screen]")?.setAttribute("aria-pressed", Boolean(document.fullscreenElement));
   userZoom = null;
   applyZoom();
 });
@@ -100,13 +99,12 @@ function initGraph() {
   scrollToQueue();
 }
 
-initGraph();
 document.addEventListener("htmx:afterSettle", initGraph);
 
 // `first` means that the page was rendered from cached data, so the server must query the broker even if that is slow.
-async function refresh(first) {
+async function refresh(first, signal) {
   const url = location.href;
-  const response = await fetch(url, { headers: { "X-Refresh": first ? "first" : "1" }, cache: "no-store" });
+  const response = await fetch(url, { headers: { "X-Refresh": first ? "first" : "1" }, signal, cache: "no-store" });
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   if (url !== location.href) return;
   if (!page.getElementById("graph")) throw new Error("The answer has no graph.");
@@ -116,16 +114,22 @@ async function refresh(first) {
   getSvg()?.parentElement.scrollTo(scrollLeft, scrollTop);
 }
 
-async function refreshPeriodically(first = false) {
+async function refreshPeriodically(signal, first = false) {
+  if (signal.aborted) return;
   if (!document.hidden && document.getElementById("graph")) {
-    const failed = await refresh(first).then(() => false, () => true);
-    document.getElementById("graph-stale")?.toggleAttribute("hidden", !failed);
+    const failed = await refresh(first, signal).then(() => false, () => true);
+    if (!signal.aborted) document.getElementById("graph-stale")?.toggleAttribute("hidden", !failed);
   }
-  setTimeout(refreshPeriodically, REFRESH_MS);
+  setTimeout(refreshPeriodically, REFRESH_MS, signal);
 }
 
-if (document.getElementById("graph-age")) refreshPeriodically(true);
-else setTimeout(refreshPeriodically, REFRESH_MS);
+onPage((signal) => {
+  userZoom = null;
+  if (!document.fullscreenEnabled) document.querySelector("[data-full-screen]")?.remove();
+  initGraph();
+  if (document.getElementById("graph-age")) refreshPeriodically(signal, true);
+  else setTimeout(refreshPeriodically, REFRESH_MS, signal);
+});
 
 function getPosition(node) {
   const box = node.querySelector("rect");

@@ -113,6 +113,12 @@ def test_watch_pause_search_and_export(page, server, any_broker, vhost, channel)
 
     page.get_by_role("button", name="Start watching").click()
     expect(page.locator("#tap-state")).to_have_text("Watching")
+    page.locator(".side").get_by_role("link", name="Queues").click()
+    wait_until(lambda: not list_leftovers(any_broker, vhost), 20, "the tap ends when the user leaves")
+    expect(page.locator("#live-state")).to_have_text("Live")
+    page.go_back()
+    page.get_by_role("button", name="Start watching").click()
+    expect(page.locator("#tap-state")).to_have_text("Watching")
     page.close()
     wait_until(lambda: not list_leftovers(any_broker, vhost), 20, "the tap ends with its page")
 

@@ -1,4 +1,4 @@
-// Live updates over one WebSocket per page. See docs/architecture.md for the protocol. Every element with `data-topic`
+// Live updates over one WebSocket per tab. See docs/architecture.md for the protocol. Every element with `data-topic`
 // gets a subscription. Frames are applied once per animation frame and only then acknowledged, so that a slow browser
 // receives the latest data instead of a backlog.
 //
@@ -8,6 +8,7 @@
 //   handlers: { frame(frame, view) }, optional; `view` is the full state after the frame.
 
 import { basePath } from "../../core/base_path.js";
+import { getPageSignal, onPage } from "../../core/page.js";
 import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
 import { SHORT_TIMEOUT_S, SubscriptionHealth, computeBackoffMs } from "./health.js";
@@ -24,6 +25,8 @@ const BANNER_DELAY_MS = 15_000;
 const FALLBACK_FAILURES = 3;
 const FALLBACK_REFRESH_MS = 10_000;
 const SESSION_RETRY_MS = 1_000;
+// The socket closes after this long on a page without live data, where nothing would notice if it died.
+const UNUSED_MS = 20_000;
 // If the one-second timer takes this long, the computer was asleep and the connection is probably dead.
 const SLEEP_THRESHOLD_MS = 10_000;
 
@@ -48,8 +51,13 @@ let pendingAcks = [];
 let scheduled = false;
 // The handlers of the page's live tap, and its messages that wait for the socket to open.
 let tap = null;
+let refresher;
+let usedAt = Date.now();
+let pageNumber = 0;
 
-const refresher = createPageRefresher({ after: handlePageRefresh, signedOut: stopSignedOut });
+// Each page has its own subscription names, because frames for the previous page may still be on their way.
+const getWireName = (name) => (pageNumber ? `${name}.${pageNumber}` : name);
+const findByWireName = (sub) => [...subscriptions.values()].find(({ name }) => getWireName(name) === sub);
 
 /** Subscribe to a topic. Returns a handle for changing the parameters and unsubscribing. */
 export function subscribe(topic, params = {}, handlers = {}, name = `s${subscriptions.size + 1}-${Date.now()}`) {
@@ -60,11 +68,13 @@ export function subscribe(topic, params = {}, handlers = {}, name = `s${subscrip
   return {
     name,
     resubscribe: (changed) => resubscribe(name, changed),
-    unsubscribe: () => {
-      subscriptions.delete(name);
-      send({ op: "unsubscribe", sub: name });
-    },
+    unsubscribe: () => unsubscribe(name),
   };
+}
+
+function unsubscribe(name) {
+  subscriptions.delete(name);
+  send({ op: "unsubscribe", sub: getWireName(name) });
 }
 
 /** Change a subscription's parameters. The server responds immediately with the full state. */
@@ -92,6 +102,7 @@ function loseTap(reason) {
 
 /** Match the subscriptions to the page's `data-topic` elements. Runs on load and after every htmx swap. */
 function syncSubscriptions() {
+  if (getPageSignal().aborted) return;
   const found = new Map();
   // If nothing else on the page is live, the stale data banner (#late) needs a connection only once it is shown.
   const isLive = tap || document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
@@ -99,10 +110,7 @@ function syncSubscriptions() {
     found.set(element.id === "main" || !element.id ? "page" : element.id, element);
   }
   for (const [name, subscription] of subscriptions) {
-    if (subscription.element && !found.has(name)) {
-      subscriptions.delete(name);
-      send({ op: "unsubscribe", sub: name });
-    }
+    if (subscription.element && !found.has(name)) unsubscribe(name);
   }
   for (const [name, element] of found) {
     const { topic, params } = element.dataset;
@@ -161,8 +169,8 @@ function findSubscription(matches) {
   return [...subscriptions.values()].find(({ health }) => matches(health));
 }
 
-function buildSubscribe(sub, topic, params) {
-  return { op: "subscribe", sub, topic, params, markup: true, keepalive: true };
+function buildSubscribe(name, topic, params) {
+  return { op: "subscribe", sub: getWireName(name), topic, params, markup: true, keepalive: true };
 }
 
 function send(message) {
@@ -180,6 +188,7 @@ function disconnect() {
 
 function handleDisconnect(code) {
   disconnect();
+  if (!subscriptions.size) return;
   if (code === NOT_SIGNED_IN) {
     // Changing the password in another tab rotates the session key, and the new cookie arrives a moment later.
     if (lastSeq) timer = setTimeout(connect, SESSION_RETRY_MS);
@@ -245,12 +254,16 @@ function showStatus() {
   else setStatus("live", "Live");
 }
 
+function forgetOutage() {
+  failures = 0;
+  lostAt = 0;
+  noDatabase = httpWorks = false;
+}
+
 /** End an outage once every subscription has a response. One that works must not hide another that hangs. */
 function handleResponse() {
   if (lostAt && !findSubscription((health) => health.isWaiting)) {
-    failures = 0;
-    lostAt = 0;
-    noDatabase = httpWorks = false;
+    forgetOutage();
     removeBanner("lost");
     removeBanner("no-websocket");
   }
@@ -281,13 +294,13 @@ function handleFrame(frame) {
   }
   lastSeq = frame.seq;
   setClock(frame.now_ms);
-  const subscription = subscriptions.get(frame.sub);
+  const subscription = findByWireName(frame.sub);
   if (subscription) {
     subscription.health.recordFrame(frame);
     subscription.view = applied(subscription.view, frame);
-    const queued = pendingFrames.get(frame.sub) ?? [];
+    const queued = pendingFrames.get(subscription.name) ?? [];
     queued.push(frame);
-    pendingFrames.set(frame.sub, queued);
+    pendingFrames.set(subscription.name, queued);
   }
   pendingAcks.push(frame.seq);
   scheduleFlush();
@@ -302,7 +315,7 @@ function handleRejection({ sub, sentence: detail }) {
     loseTap(`Warren refused the tap. ${detail}`);
     return;
   }
-  subscriptions.get(sub)?.health.recordRefusal(detail);
+  findByWireName(sub)?.health.recordRefusal(detail);
   handleResponse();
 }
 
@@ -399,6 +412,8 @@ setInterval(() => {
   const slept = Date.now() - lastCheckAt > SLEEP_THRESHOLD_MS;
   lastCheckAt = Date.now();
   if (slept) checkConnection();
+  if (subscriptions.size) usedAt = Date.now();
+  else if (Date.now() - usedAt > UNUSED_MS) disconnect();
   if (!document.hidden && socket?.readyState === WebSocket.OPEN) {
     for (const subscription of subscriptions.values()) {
       const { health } = subscription;
@@ -410,5 +425,20 @@ setInterval(() => {
   showStatus();
 }, 1000);
 
-syncSubscriptions();
-showStatus();
+function leavePage() {
+  // The server ends a tap, and frees its messages, when the socket closes.
+  if (tap) disconnect();
+  for (const name of subscriptions.keys()) unsubscribe(name);
+  pendingFrames.clear();
+  pageNumber += 1;
+  clearTimeout(timer);
+  stopped = false;
+  forgetOutage();
+}
+
+onPage((signal) => {
+  refresher = createPageRefresher({ after: handlePageRefresh, signedOut: stopSignedOut });
+  signal.addEventListener("abort", leavePage);
+  syncSubscriptions();
+  showStatus();
+});
