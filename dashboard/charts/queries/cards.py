@@ -113,11 +113,10 @@ def build_chart_cards(
     - `marked`: the timeline events to mark on the charts.
     """
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id))
-    series = read_series_with_rounded_timestamps(subject, window) if is_series_cheap_to_read(subject, window) else None
-    points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window) if series else {}
-    points = add_latest_values(points, subject, figures, window) if series else {}
-    window = replace(window, step_ms=series.step_ms) if series else window
-    says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms) if series else ""
+    points: dict[str, ChartPoints] = {}
+    says = ""
+    if is_series_cheap_to_read(subject, window):
+        points, window, says = read_chart_points(subject, figures, window, cadence_ms)
     cards = {
         figure.key: ChartCard(
             figure=figure,
@@ -155,10 +154,18 @@ def read_chart_points_for_window(
 ) -> dict[str, object]:
     """Return the chart points for the time window in `params`, as JSON data."""
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id))
+    points, window, says = read_chart_points(subject, figures, window, cadence_ms)
+    return serialize_points(window, window.step_ms, says, points)
+
+
+def read_chart_points(
+    subject: ChartTarget, figures: tuple[ChartDefinition, ...], window: Window, cadence_ms: int
+) -> tuple[dict[str, ChartPoints], Window, str]:
+    """Return the points by chart key, the window with their actual step, and a caption for their resolution."""
     series = read_series_with_rounded_timestamps(subject, window)
-    says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms)
     points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window)
-    return serialize_points(window, series.step_ms, says, add_latest_values(points, subject, figures, window))
+    says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms)
+    return add_latest_values(points, subject, figures, window), replace(window, step_ms=series.step_ms), says
 
 
 def serialize_points(window: Window, step_ms: int, says: str, by_key: Mapping[str, ChartPoints]) -> dict[str, object]:

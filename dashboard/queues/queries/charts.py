@@ -11,7 +11,7 @@ from django.urls import reverse
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.plots.figures import ChartDefinition, Trace, get_queue_chart_definitions, list_metrics_in_charts
-from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points_for_live_update
+from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points, read_chart_points_for_live_update
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.charts.queries.usual import build_usual_range_legend
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
@@ -47,13 +47,15 @@ def select_queue_charts(queue: VisibleQueue, params: Mapping[str, str]) -> tuple
 
 
 def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str) -> Charts:
-    """Return the queue's empty charts. The browser fetches their points after the page has loaded."""
+    """Return the queue's charts. Only the first has its points, and the browser fetches the others' points."""
     broker_id = queue.facts.id
     figures = select_queue_charts(queue, {})
     target = build_queue_chart_target(queue, figures)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
     query = urlencode({"vhost": queue.vhost, "name": queue.name})
     points_url, charts_url = f"{reverse('pages:queue_points', args=[broker_id])}?{query}", reverse("pages:charts")
+    cadence_ms, first = int(queue.facts.cadence_s * 1000), figures[:1]
+    points, window, says = read_chart_points(build_queue_chart_target(queue, first), first, window, cadence_ms)
     cards = {}
     for figure in figures:
         if figure.key == "failures" and queue.detail.type == "stream":
@@ -62,11 +64,12 @@ def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: i
         cards[figure.key] = ChartCard(
             figure=figure,
             label=f"{figure.title} for {queue.name}, {figure.says}",
-            points=None,
+            points=points.get(figure.key),
             window=window,
             points_url=points_url,
             zone=zone,
-            cadence_ms=int(queue.facts.cadence_s * 1000),
+            cadence_ms=cadence_ms,
+            says=says,
             explore_url=f"{charts_url}?{ChartUrl(series).query(window.query)}",
             usual=build_usual_range_legend(target, figure, window),
         )
