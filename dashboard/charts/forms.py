@@ -1,4 +1,4 @@
-"""The form that adds a list to a chart, or edits one."""
+"""The chart editor's forms: the metric, a list or sum, and the display options."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.charts.plots.chart_metrics import (
     get_all_chartable_metrics,
-    group_metrics_by_kind,
+    list_metric_choices,
     list_object_kinds_with_metric,
 )
 from dashboard.charts.plots.chart_url import (
@@ -26,14 +26,59 @@ from dashboard.charts.plots.chart_url import (
     TopRanking,
     parse_top_ranking,
 )
+from dashboard.charts.plots.limits import parse_limits
 from dashboard.charts.queries.series_list import describe_list_scope
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.queues.selection_form import PatternList, SelectionForm, build_selection_values
 from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.search_select import SearchSelect
 
 # Per broker.
 _MOST_VHOSTS = 200
 _INVALID_COUNT = f"A list must have 1 to {MOST_SERIES} series."
+
+
+class MetricForm(Form):
+    """The metric of the series to add."""
+
+    measure = fields.OpenChoice("Metric", widget=SearchSelect)
+
+    def __init__(self, chosen: str) -> None:
+        super().__init__(None, initial={"measure": chosen}, auto_id="add-%s")
+        self.fields["measure"].widget.choices = list_metric_choices(chosen)
+
+
+class DisplayForm(Form):
+    """A chart's thresholds and usual range, and its form on a dashboard. `address` is the result."""
+
+    show_as = fields.Choice("Show on dashboards as", choices=[("chart", "Chart"), ("number", "Number")])
+    side = fields.Choice("Thresholds flag values", choices=[("above", "Above"), ("below", "Below")])
+    warning_at = fields.Text("Warning", example="None")
+    critical_at = fields.Text("Critical", example="None")
+    show_usual = fields.Checkbox("Shade the first series’ usual range")
+
+    def __init__(self, data: Mapping[str, str] | None, address: ChartUrl) -> None:
+        initial = {
+            "show_as": "number" if address.is_number else "chart",
+            "side": "below" if address.limits.below else "above",
+            "show_usual": address.usual,
+            **{f"{level}_at": text for level, text in address.limits.texts.items()},
+        }
+        super().__init__(data, initial=initial, auto_id="display-%s")
+        self.address = address
+
+    def clean(self) -> None:
+        if self.errors:
+            return
+        data, metric = self.cleaned_data, self.address.first_metric
+        try:
+            limits = parse_limits(metric, data["warning_at"], data["critical_at"], below=data["side"] == "below")
+            is_number = data["show_as"] == "number"
+            self.address = replace(self.address, limits=limits, usual=data["show_usual"], is_number=is_number)
+            self.address.check_number()
+        except ValueError as error:
+            self.add_error(None, str(error))
 
 
 class ListForm(SelectionForm):
@@ -46,7 +91,8 @@ class ListForm(SelectionForm):
     include = PatternList("Names", example="All, or orders.*, billing", mono=True, longest=LONGEST_PATTERN)
     exclude = PatternList("Except", example="None, or *.test", mono=True, longest=LONGEST_PATTERN)
     top_team = fields.OpenChoice("Team")
-    top_measure = fields.OpenChoice("Metric")
+    top_measure = fields.OpenChoice("Metric", widget=SearchSelect)
+    top_sum = fields.Checkbox("Sum all matches")
     top_n = fields.WholeNumber(
         "Show top",
         required=True,
@@ -73,7 +119,8 @@ class ListForm(SelectionForm):
             **build_selection_values(start.selection),
             "top_team": start.team,
             "top_measure": start.measure,
-            "top_n": start.number,
+            "top_sum": start.is_sum,
+            "top_n": MOST_SERIES if start.is_sum else start.number,
             "top_by": start.by,
             "top_lowest": start.lowest,
             "top_skip_dlq": start.skip_dlq,
@@ -84,9 +131,7 @@ class ListForm(SelectionForm):
         self.team_names |= {str(team.pk): team.name for team in teams}
         self.fields["top_of"].widget.choices = _list_scope_choices(brokers, start)
         self.fields["top_team"].widget.choices = [("", "Any"), *self.team_names.items()]
-        self.fields["top_measure"].widget.choices = [
-            (kinds, [(metric.name, metric.word) for metric in metrics]) for kinds, metrics in group_metrics_by_kind()
-        ]
+        self.fields["top_measure"].widget.choices = list_metric_choices(start.measure)
 
     def clean(self) -> None:
         data = self.cleaned_data
@@ -106,6 +151,7 @@ class ListForm(SelectionForm):
             top = parse_top_ranking(
                 [str(data["top_n"]), data["top_measure"], data["top_by"], *data["top_of"].split(":")]
             )
+            top = top.as_sum() if data["top_sum"] else replace(top, lowest=data["top_lowest"])
         except ValueError as error:
             self.add_error(None, str(error))
         else:
@@ -113,7 +159,6 @@ class ListForm(SelectionForm):
                 top,
                 selection=replace(self.selection, work_queues_only=data["work_queues_only"] and top.kind is Kind.QUEUE),
                 team=int(team) if team else None,
-                lowest=data["top_lowest"],
                 skip_dlq=data["top_skip_dlq"] and top.kind is Kind.QUEUE,
             )
             if len(self.top.url_param_value) > LONGEST:

@@ -18,9 +18,8 @@ from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.rule_access import may_create_rules
-from dashboard.charts.forms import ListForm
+from dashboard.charts.forms import DisplayForm, ListForm, MetricForm
 from dashboard.charts.plots.chart_axes import KEY
-from dashboard.charts.plots.chart_metrics import group_metrics_by_kind
 from dashboard.charts.plots.chart_url import COMPARES, MOST_SERIES, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.plots.series_csv import generate_series_csv
 from dashboard.charts.queries.cards import append_query_params
@@ -32,6 +31,7 @@ from dashboard.charts.queries.page import (
     build_chart_page_url,
     build_charts_for_page,
     build_points_response,
+    can_show_usual_range,
     read_columns_for_export,
 )
 from dashboard.charts.queries.scope import parse_page_scope
@@ -44,6 +44,8 @@ from dashboard.core.responses import CSV, build_download_response
 from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.timeline.forms.note import NoteForm
 from dashboard.timeline.views import notes as chart_notes
+
+_DISPLAY_TAB = {"tab": "display"}
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -58,6 +60,9 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     list_form = _build_list_form(request, address, brokers)
     if list_form is not None and list_form.is_valid():
         return redirect(build_chart_page_url(list_form.build_chart_url()))
+    display_form = DisplayForm(request.GET.dict() if "show_as" in request.GET else None, address)
+    if display_form.is_valid():
+        return redirect(append_query_params(build_chart_page_url(display_form.address), _DISPLAY_TAB))
     broker, vhost = request.GET.get("broker", ""), request.GET.get("vhost", "")
     if (broker or vhost) and not address.sources and not address.tops:
         default = build_default_list(brokers, broker, vhost)
@@ -75,6 +80,9 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     if form.is_valid() and form.save(get_request_actor(request)):
         return redirect(chart_notes.build_chart_url(request.GET))
     is_blank, chart_url = not address.sources and not address.tops, build_chart_page_url(address)
+    is_display_tab = request.GET.get("tab") == "display" and not is_blank
+    tab = "list" if list_form is not None else "display" if is_display_tab else "series"
+    picked = _search_objects(request, address, brokers) if tab == "series" else None
     context: dict[str, Any] = {
         "form": form,
         "address": request.GET.urlencode(),
@@ -89,12 +97,15 @@ def charts_view(request: HttpRequest) -> HttpResponse:
         "rights": rights,
         "may_create_rules": may_create_rules(rights),
         "brokers": brokers,
-        "tab": "series" if list_form is None else "list",
+        "tab": tab,
         "chart_url": chart_url,
         "list_url": append_query_params(chart_url, {"list": request.GET.get("list", "new")}),
         "list_form": list_form,
-        "picked": _search_objects(request, address, brokers) if list_form is None else None,
-        "measures": group_metrics_by_kind(),
+        "display_url": append_query_params(chart_url, _DISPLAY_TAB),
+        "display_form": display_form,
+        "can_show_usual": can_show_usual_range(chart.series),
+        "picked": picked,
+        "metric_form": picked and MetricForm(picked.measure.name),
         "starters": list_suggested_charts(brokers, address) if is_blank else [],
         "compares": _build_period_comparison_links(address),
         "then": COMPARES[address.compare][0] if address.compare else "",

@@ -19,7 +19,7 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.charts.plots.chart_url import MOST_SERIES, MOST_TOPS, ChartUrl
 from dashboard.dashboards.document import DashboardDocument
 from dashboard.dashboards.files import describe_dashboard, plan_import
-from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
+from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel, ProblemFilter
 from dashboard.dashboards.queries import NOT_FOUND, DashboardPermissionError, Viewer, compute_revision
 
 
@@ -69,6 +69,14 @@ def rename_panel(actor: Actor, dashboard: Dashboard, panel_id: str, title: str) 
         _replace_panel(current, replace(_get_whole_panel(viewer, current, panel_id), title=title))
 
 
+def set_panel_problems(actor: Actor, dashboard: Dashboard, panel_id: str, title: str, problems: ProblemFilter) -> None:
+    with _edit(actor, dashboard) as (viewer, current):
+        panel = _get_whole_panel(viewer, current, panel_id)
+        if panel.problems is None:
+            raise ActionRefusedError("This panel doesn’t list problems.")
+        _replace_panel(current, replace(panel, title=title, problems=problems))
+
+
 def set_panel_chart(actor: Actor, dashboard: Dashboard, panel_id: str, chart: ChartUrl, revision: str) -> None:
     """Replace the series that the actor can see, and keep the others. `revision` is what the edit started from."""
     with _edit(actor, dashboard) as (viewer, current):
@@ -83,7 +91,7 @@ def set_panel_chart(actor: Actor, dashboard: Dashboard, panel_id: str, chart: Ch
         if len(merged.sources) > MOST_SERIES or len(merged.tops) > MOST_TOPS:
             raise ActionRefusedError("Together with the series that you can’t see, this panel has too many series.")
         author_id = panel.author_id if hidden.tops else actor.rights.user_id
-        _replace_panel(current, replace(panel, chart=merged, author_id=author_id))
+        _replace_panel(current, replace(panel, chart=merged, author_id=author_id, problems=None))
 
 
 def move_panel(actor: Actor, dashboard: Dashboard, panel_id: str, position: int) -> None:

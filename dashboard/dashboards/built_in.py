@@ -3,63 +3,103 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
+from brokers.health.nodes import AT_THE_LIMIT, NEAR
+from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartUrl, TopRanking
-from dashboard.dashboards.models import Dashboard, Panel
+from dashboard.charts.plots.limits import NO_LIMITS, Limits
+from dashboard.dashboards.models import Area, Dashboard, Panel, ProblemFilter
 
 CLUSTER_KEY: Final = "cluster-health"
 TEAM_PREFIX: Final = "team-"
 
-_Row = tuple[str, Kind, str, By]
-_CLUSTER: Final[tuple[_Row, ...]] = (
-    ("Memory used", Kind.NODE, "memory_share", "max"),
-    ("Disk free", Kind.NODE, "disk_free", "min"),
-    ("File descriptors used", Kind.NODE, "fd_share", "max"),
-    ("Nodes running", Kind.BROKER, "nodes_running", "max"),
-    ("Connections", Kind.BROKER, "connections", "max"),
-    ("Connections opened", Kind.BROKER, "connection_open_rate", "mean"),
-    ("Ready", Kind.BROKER, "ready", "max"),
-    ("Published", Kind.BROKER, "publish_rate", "mean"),
-    ("Acknowledged", Kind.BROKER, "ack_rate", "mean"),
-    ("Nacked (estimated)", Kind.BROKER, "nack_rate", "mean"),
-    ("Unroutable", Kind.BROKER, "unroutable_rate", "mean"),
-    ("Dead-lettered", Kind.BROKER, "dead_letter_rate", "mean"),
+# The same levels as the health checks of nodes.
+_USAGE: Final = Limits("ratio", (("warning", NEAR), ("critical", AT_THE_LIMIT)))
+_ANY_DOWN: Final = Limits("flag", (("critical", 1.0),), below=True)
+
+
+def _rank(kind: Kind, metric: str, by: By = "max") -> TopRanking:
+    return TopRanking(MOST_SERIES, metric, by, kind, None, lowest=by == "min")
+
+
+def _sum(kind: Kind, metric: str) -> TopRanking:
+    return _rank(kind, metric).as_sum()
+
+
+def _define_chart(title: str, top: TopRanking, limits: Limits = NO_LIMITS) -> Panel:
+    return Panel(ChartUrl(tops=(top,), limits=limits), title, top.measure)
+
+
+def _define_number(title: str, top: TopRanking, limits: Limits = NO_LIMITS) -> Panel:
+    return Panel(ChartUrl(tops=(top,), limits=limits, is_number=True), title, f"{top.measure}-now")
+
+
+def _define_problems(area: Area) -> Panel:
+    return Panel(ChartUrl(), id=f"{area}-problems", problems=ProblemFilter(area))
+
+
+_CLUSTER: Final = (
+    _define_problems("cluster"),
+    _define_problems("applications"),
+    _define_number("All nodes running", _rank(Kind.NODE, "running", "min"), _ANY_DOWN),
+    _define_number("Memory used", _rank(Kind.NODE, "memory_share"), _USAGE),
+    _define_number("Disk free", _rank(Kind.NODE, "disk_free", "min")),
+    _define_number("Connections", _sum(Kind.BROKER, "connections")),
+    _define_number("Ready", _sum(Kind.BROKER, "ready")),
+    _define_number("Published", _sum(Kind.BROKER, "publish_rate")),
+    _define_chart("Ready", _rank(Kind.BROKER, "ready")),
+    _define_chart("Memory used", _rank(Kind.NODE, "memory_share"), _USAGE),
+    _define_chart("Published", _rank(Kind.BROKER, "publish_rate", "mean")),
+    _define_chart("Acknowledged", _rank(Kind.BROKER, "ack_rate", "mean")),
+    _define_chart("Nacked (estimated)", _rank(Kind.BROKER, "nack_rate", "mean")),
+    _define_chart("Unroutable", _rank(Kind.BROKER, "unroutable_rate", "mean")),
+    _define_chart("Dead-lettered", _rank(Kind.BROKER, "dead_letter_rate", "mean")),
+    _define_chart("Disk free", _rank(Kind.NODE, "disk_free", "min")),
+    _define_chart("Connections", _rank(Kind.BROKER, "connections")),
+    _define_chart("Connections opened", _rank(Kind.BROKER, "connection_open_rate", "mean")),
+    _define_chart("File descriptors used", _rank(Kind.NODE, "fd_share"), _USAGE),
+    _define_chart("Nodes running", _rank(Kind.BROKER, "nodes_running")),
 )
-_TEAM: Final[tuple[_Row, ...]] = (
-    ("Ready", Kind.QUEUE, "ready", "max"),
-    ("Consumer lag", Kind.QUEUE, "time_lag", "max"),
-    ("Published", Kind.QUEUE, "publish_rate", "mean"),
-    ("Acknowledged", Kind.QUEUE, "ack_rate", "mean"),
-    ("Failure ratio", Kind.QUEUE, "failure_ratio", "max"),
-    ("Consumers", Kind.QUEUE, "consumers", "min"),
+_TEAM: Final = (
+    _define_problems("all"),
+    _define_number(
+        "Ready in work queues", replace(_sum(Kind.QUEUE, "ready"), selection=NameSelection(work_queues_only=True))
+    ),
+    _define_number("Consumer lag", _rank(Kind.QUEUE, "time_lag")),
+    _define_number("Published", _sum(Kind.QUEUE, "publish_rate")),
+    _define_number("Acknowledged", _sum(Kind.QUEUE, "ack_rate")),
+    _define_chart("Ready", _rank(Kind.QUEUE, "ready")),
+    _define_chart("Consumer lag", _rank(Kind.QUEUE, "time_lag")),
+    _define_chart("Published", _rank(Kind.QUEUE, "publish_rate", "mean")),
+    _define_chart("Acknowledged", _rank(Kind.QUEUE, "ack_rate", "mean")),
+    _define_chart("Failure ratio", _rank(Kind.QUEUE, "failure_ratio")),
+    # Dead-letter queues normally have no consumers, and would fill this list.
+    _define_chart("Consumers", replace(_rank(Kind.QUEUE, "consumers", "min"), skip_dlq=True)),
 )
-# For these metrics, a low value is the problem.
-_LOWEST_FIRST: Final = frozenset({"disk_free", "consumers"})
 
 
 def build_cluster_dashboard(broker_id: int | None = None) -> Dashboard:
     """Return the health dashboard of one broker, or of all brokers."""
     key = f"{CLUSTER_KEY}-{broker_id}" if broker_id else CLUSTER_KEY
-    return _build_dashboard(key, "Cluster health", _CLUSTER, broker_id=broker_id)
+    return _build_dashboard(key, "Cluster health", (_limit_panel(panel, broker_id, None) for panel in _CLUSTER))
 
 
 def build_team_dashboard(team_id: int, name: str) -> Dashboard:
-    return _build_dashboard(f"{TEAM_PREFIX}{team_id}", name, _TEAM, team_id=team_id)
+    return _build_dashboard(f"{TEAM_PREFIX}{team_id}", name, (_limit_panel(panel, None, team_id) for panel in _TEAM))
 
 
-def _build_dashboard(
-    key: str, name: str, rows: Iterable[_Row], *, broker_id: int | None = None, team_id: int | None = None
-) -> Dashboard:
+def _limit_panel(panel: Panel, broker_id: int | None, team_id: int | None) -> Panel:
+    tops = tuple(replace(top, broker_id=broker_id, team=team_id) for top in panel.chart.tops)
+    problems = panel.problems and replace(panel.problems, team=team_id)
+    return replace(panel, chart=replace(panel.chart, tops=tops), problems=problems)
+
+
+def _build_dashboard(key: str, name: str, panels: Iterable[Panel]) -> Dashboard:
     dashboard = Dashboard(name=name, shared=True)
     dashboard.built_in_key = key
-    panels = []
-    for title, kind, metric, by in rows:
-        # Dead-letter queues normally have no consumers, and would fill that list.
-        lowest, skip_dlq = metric in _LOWEST_FIRST, metric == "consumers"
-        top = TopRanking(MOST_SERIES, metric, by, kind, broker_id, team=team_id, lowest=lowest, skip_dlq=skip_dlq)
-        panels.append(Panel(ChartUrl(tops=(top,)), title, metric))
     dashboard.set_panels(panels)
     return dashboard

@@ -11,14 +11,16 @@ from brokers.alerts.document_fields import Duration, Line, WorkQueuesOnly, move_
 from brokers.registry.selection import NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
+from brokers.units.numbers import format_number
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import LONGEST, MOST_SERIES
-from dashboard.dashboards.models import MAX_PANELS, NAME_LENGTH
+from dashboard.dashboards.models import MAX_PANELS, NAME_LENGTH, Area
 
 _Title = Annotated[Line, Field(max_length=NAME_LENGTH), AfterValidator(str.strip)]
 _BrokerText = Annotated[str, Field(max_length=LONGEST)]
 # Unlike in a rule, a pattern may contain a line break, because a chart's URL can.
 _Patterns = Annotated[list[_BrokerText], BeforeValidator(lambda value: [value] if isinstance(value, str) else value)]
+_Limit = Annotated[str, BeforeValidator(lambda value: format_number(value) if type(value) is float else str(value))]
 # The fields that identify an object of each kind, besides its broker.
 IDENTITY = {
     Kind.BROKER: (),
@@ -34,7 +36,7 @@ class _Document(BaseModel):
 
 
 class SeriesDocument(_Document):
-    """A metric of one object. With `top`, `team` or a selection, a metric of the highest-ranking objects."""
+    """A metric of one object. With `top`, `team` or a selection, a metric of the top objects, or their `sum`."""
 
     metric: str
     kind: Kind = Kind.QUEUE
@@ -50,6 +52,7 @@ class SeriesDocument(_Document):
     by: By = "max"
     order: Literal["highest", "lowest"] = "highest"
     skip: Literal["dlq"] | None = None
+    sum: bool = False
 
     @model_validator(mode="before")
     @classmethod
@@ -62,7 +65,7 @@ class SeriesDocument(_Document):
 
     @property
     def is_top_list(self) -> bool:
-        return bool(self.top or self.team) or not self.selection.is_everything
+        return bool(self.top or self.team or self.sum) or not self.selection.is_everything
 
     @model_validator(mode="after")
     def _check_fields(self) -> Self:
@@ -78,6 +81,8 @@ class SeriesDocument(_Document):
             if given != {"broker", *IDENTITY[self.kind]}:
                 fields = ", ".join(f"`{field}`" for field in ("broker", *IDENTITY[self.kind]))
                 raise ValueError(f"For one {self.kind}, set exactly {fields}. For several, set `top` or `pattern`.")
+        elif self.sum and self.top:
+            raise ValueError("A sum covers all matches. Remove `top`.")
         elif "name" in given:
             raise ValueError("A list has no `name`. Use `pattern`.")
         elif "vhost" in given and self.kind not in {Kind.QUEUE, Kind.EXCHANGE}:
@@ -90,12 +95,30 @@ class SeriesDocument(_Document):
 
 
 class PanelDocument(_Document):
-    """One chart."""
+    """A chart, a number tile or a list of open problems."""
 
     title: _Title = ""
-    series: list[SeriesDocument] = Field(min_length=1)
+    series: list[SeriesDocument] = []
     compare: Literal["day", "week"] | None = None
     step: Duration = 0
+    show: Literal["chart", "number"] = "chart"
+    warning: _Limit = ""
+    critical: _Limit = ""
+    below: bool = False
+    usual: bool = False
+    problems: Area | None = None
+    team: _BrokerText | None = None
+
+    @model_validator(mode="after")
+    def _check_fields(self) -> Self:
+        if self.problems:
+            if extra := sorted(self.model_fields_set - {"title", "problems", "team"}):
+                raise ValueError(f"A panel with `problems` can’t have `{extra[0]}`.")
+        elif not self.series:
+            raise ValueError("A panel needs `series` or `problems`.")
+        elif self.team:
+            raise ValueError("Set `team` on a series. Only a panel with `problems` has its own.")
+        return self
 
 
 class DashboardDocument(_Document):

@@ -13,10 +13,11 @@ from brokers.units.durations import LONGEST_S, format_rule_duration
 from brokers.units.patterns import explain_pattern_mistake
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
+from dashboard.charts.plots.limits import parse_limits
 from dashboard.charts.queries.chart_series import resolve_requested_series
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
-from dashboard.dashboards.models import Dashboard, Panel
+from dashboard.dashboards.models import Dashboard, Panel, ProblemFilter
 from dashboard.dashboards.queries import Viewer
 
 
@@ -46,16 +47,23 @@ def _number_panels(viewer: Viewer, panels: Iterable[Panel]) -> dict[str, Any]:
 
 
 def _dump_panels(viewer: Viewer, panels: Iterable[Panel]) -> list[dict[str, Any]]:
-    return [
-        _omit_none(
-            title=panel.title or None,
-            series=[_dump_series(viewer, series) for series in panel.chart.sources + panel.chart.tops],
-            compare=panel.chart.compare or None,
-            step=format_rule_duration(panel.chart.step_s * 1000) if panel.chart.step_s else None,
-        )
-        for panel in panels
-        if not panel.is_empty
-    ]
+    return [_dump_panel(viewer, panel) for panel in panels if not panel.is_empty]
+
+
+def _dump_panel(viewer: Viewer, panel: Panel) -> dict[str, Any]:
+    chart, title = panel.chart, panel.title or None
+    if problems := panel.problems:
+        return _omit_none(title=title, problems=problems.area, team=problems.team and viewer.team_names[problems.team])
+    return _omit_none(
+        title=title,
+        show="number" if chart.is_number else None,
+        series=[_dump_series(viewer, series) for series in chart.parts],
+        compare=chart.compare or None,
+        step=format_rule_duration(chart.step_s * 1000) if chart.step_s else None,
+        **chart.active_limits.texts,
+        below=chart.active_limits.below or None,
+        usual=chart.usual or None,
+    )
 
 
 def _dump_series(viewer: Viewer, series: ChartSeries | TopRanking) -> dict[str, Any]:
@@ -70,8 +78,7 @@ def _dump_series(viewer: Viewer, series: ChartSeries | TopRanking) -> dict[str, 
         vhost=series.vhost,
         **{name: value or None for name, value in series.selection.to_fields("pattern").items()},
         team=series.team and viewer.team_names[series.team],
-        top=series.number,
-        by=series.by,
+        **({"sum": True} if series.is_sum else {"top": series.number, "by": series.by}),
         order="lowest" if series.lowest else None,
         skip="dlq" if series.skip_dlq else None,
     )
@@ -133,14 +140,19 @@ def _build_panels(viewer: Viewer, documents: Sequence[DashboardDocument]) -> dic
     for document in documents:
         for number, panel in enumerate(document.panels, 1):
             try:
-                panels[document.name].append(
-                    Panel(_build_chart(viewer, panel), panel.title, author_id=viewer.rights.user_id)
-                )
+                panels[document.name].append(_build_panel(viewer, panel))
             except ValueError as error:
                 errors.append(f"{document.name}: panel {number}: {error}")
     if errors:
         raise ActionRefusedError("\n".join(errors))
     return panels
+
+
+def _build_panel(viewer: Viewer, panel: PanelDocument) -> Panel:
+    if panel.problems:
+        team = _find_id("team", panel.team, viewer.team_names)
+        return Panel(ChartUrl(), panel.title, problems=ProblemFilter(panel.problems, team))
+    return Panel(_build_chart(viewer, panel), panel.title, author_id=viewer.rights.user_id)
 
 
 def _build_chart(viewer: Viewer, panel: PanelDocument) -> ChartUrl:
@@ -152,14 +164,17 @@ def _build_chart(viewer: Viewer, panel: PanelDocument) -> ChartUrl:
         else:
             number, team = one.top or MOST_SERIES, _find_id("team", one.team, viewer.team_names)
             top = TopRanking(number, one.metric, one.by, one.kind, broker_id, one.vhost, one.selection, team)
-            chart = chart.with_top_ranking(replace(top, lowest=one.order == "lowest", skip_dlq=one.skip == "dlq"))
+            top = replace(top, lowest=one.order == "lowest", skip_dlq=one.skip == "dlq")
+            chart = chart.with_top_ranking(top.as_sum() if one.sum else top)
+    limits = parse_limits(chart.first_metric, panel.warning, panel.critical, below=panel.below)
+    chart = replace(chart, limits=limits, usual=panel.usual, is_number=panel.show == "number")
     return parse_panel_chart(viewer, chart.query())
 
 
 def parse_panel_chart(viewer: Viewer, query: str) -> ChartUrl:
     """Parse a query string of the Charts page as a chart that the user can save. Raises ValueError."""
     parsed = parse_chart_url(parse_qs(query))
-    chart = ChartUrl(parsed.sources, parsed.tops, parsed.compare, step_s=min(parsed.step_s, LONGEST_S))
+    chart = replace(parsed, window=None, panel="", step_s=min(parsed.step_s, LONGEST_S))
     # The stored query is percent-encoded, which can make a name too long to be read back.
     if problems := parsed.problems or parse_chart_url(parse_qs(chart.query())).problems:
         raise ValueError(" ".join(problems))

@@ -12,7 +12,7 @@ from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Checkbox, Choice, Text
 from dashboard.dashboards.files import parse_panel_chart, read_dashboards
-from dashboard.dashboards.models import NAME_LENGTH
+from dashboard.dashboards.models import AREAS, NAME_LENGTH, ProblemFilter
 from dashboard.dashboards.queries import Viewer
 
 
@@ -41,7 +41,23 @@ class NameForm(Form):
 class PanelTitleForm(Form):
     """A panel's title."""
 
-    title = _Title("Panel title", "Leave it empty to name the panel after its series.")
+    title = _Title("Panel title", "Leave it empty to name the panel after its content.")
+
+
+class ProblemPanelForm(PanelTitleForm):
+    """The problems that a panel lists."""
+
+    area = Choice("Problems of", choices=[*(AREAS | {"all": "Everything"}).items()], required=True)
+
+    def __init__(self, viewer: Viewer, data: Mapping[str, Any] | None, **kwargs: Any) -> None:
+        super().__init__(data, **kwargs)
+        self.has_teams = bool(viewer.team_names)
+        self.fields["team"] = Choice("Team", choices=[("", "Any"), *viewer.team_names.items()])
+
+    @property
+    def problem_filter(self) -> ProblemFilter:
+        team = self.cleaned_data["team"]
+        return ProblemFilter(self.cleaned_data["area"], int(team) if team else None)
 
 
 class AddPanelForm(PanelTitleForm):

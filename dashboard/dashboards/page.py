@@ -1,4 +1,4 @@
-"""Builds a dashboard's charts for one viewer, for the first render and for live updates."""
+"""Builds a dashboard's panels for one viewer, for the first render and for live updates."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import datetime as dt
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from itertools import groupby
 from typing import Final
 
 import msgspec
@@ -14,6 +15,7 @@ from django.utils import timezone
 from brokers.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.cards import Charts
+from dashboard.charts.queries.numbers import NumberTile, build_number_tile
 from dashboard.charts.queries.page import (
     ChartPage,
     build_chart_card,
@@ -21,6 +23,7 @@ from dashboard.charts.queries.page import (
     build_chart_page_url,
     read_live_points,
 )
+from dashboard.charts.queries.scope import parse_query_scope
 from dashboard.common.metrics.data_age import (
     StaleDataWarning,
     build_stale_data_warning,
@@ -28,27 +31,56 @@ from dashboard.common.metrics.data_age import (
 )
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.batch import run_query_or_reuse_stale_result
-from dashboard.core.cells import View, hash_static_content
+from dashboard.core.cells import Cells, View, hash_static_content
 from dashboard.core.time_range.window import Window, parse_window
-from dashboard.dashboards.models import Dashboard
+from dashboard.dashboards.models import AREAS, Dashboard, Panel
+from dashboard.dashboards.problem_list import ProblemList, build_problem_list
 from dashboard.dashboards.queries import Viewer, compute_revision
+from dashboard.dashboards.scope import describe_other_scopes, narrow_chart
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
 
 UNAVAILABLE_SHAPE: Final = "unavailable"
 
 
 @dataclass(frozen=True, slots=True)
-class PanelChart:
-    """A panel's chart, and the URL that edits it on the Charts page."""
+class ShownPanel:
+    """A panel as one viewer sees it. It has one of `chart`, `tile` and `problems`."""
 
     id: str
-    chart: ChartPage
-    edit_url: str
+    title: str
+    # The Charts page, with the panel open for editing.
+    edit_url: str = ""
+    chart: ChartPage | None = None
+    tile: NumberTile | None = None
+    problems: ProblemList | None = None
+    explore_url: str = ""
+
+    @property
+    def kind(self) -> str:
+        return "chart" if self.chart else "number" if self.tile else "problems"
+
+    @property
+    def cells(self) -> Cells:
+        content = self.chart or self.tile or self.problems
+        return content.cells if content else {}
+
+    @property
+    def broker_ids(self) -> frozenset[int]:
+        """The brokers whose data is shown."""
+        if content := self.tile or self.problems:
+            return content.broker_ids
+        lines = self.chart.targets_by_line.values() if self.chart else ()
+        return frozenset(target.broker_id for targets in lines for target in targets)
+
+    @property
+    def content_hash(self) -> str:
+        content = self.chart or self.problems
+        return hash_static_content(self.id, self.title, self.edit_url, content and content.content_hash)
 
     @property
     def legend_order(self) -> str:
         """Which values the legend lists first. It is "" for two units, whose values can't be compared."""
-        if self.chart.figure.right:
+        if self.chart is None or self.chart.figure.right:
             return ""
         return "lowest" if any(top.lowest for top in self.chart.address.tops) else "highest"
 
@@ -58,10 +90,21 @@ class DashboardPage:
     """The panels that one viewer can see."""
 
     dashboard: Dashboard
-    panels: tuple[PanelChart, ...]
+    panels: tuple[ShownPanel, ...]
     window: Window
     stale: StaleDataWarning
     may_edit: bool
+    # The time of the latest poll that is shown.
+    at_ms: int
+
+    @property
+    def charts(self) -> list[ChartPage]:
+        return [panel.chart for panel in self.panels if panel.chart]
+
+    @property
+    def runs(self) -> list[list[ShownPanel]]:
+        """The groups of adjacent panels of one kind. Each group starts a new row."""
+        return [list(run) for _, run in groupby(self.panels, lambda panel: panel.kind)]
 
     @property
     def hidden_count(self) -> int:
@@ -70,16 +113,15 @@ class DashboardPage:
     @property
     def content_hash(self) -> str:
         """A hash of everything except the points. If it changes, open pages are rendered again."""
-        panels = [(one.edit_url, one.chart.figure.title, one.chart.content_hash) for one in self.panels]
+        panels = [one.content_hash for one in self.panels]
         header = self.dashboard.name, self.dashboard.shared, self.may_edit, self.hidden_count
         return hash_static_content(header, panels, self.stale.shape)
 
     def build_charts(self, zone: str) -> Charts:
-        charts = [panel.chart for panel in self.panels]
         # Panels share most markers, so the page holds each only once.
         indexes: dict[Event, int] = {}
         cards = {}
-        for chart in charts:
+        for chart in self.charts:
             own = tuple(indexes.setdefault(mark, len(indexes)) for mark in chart.marks)
             cards[chart.figure.key] = replace(build_chart_card(chart, zone), mark_indexes=own)
         return Charts(cards=cards, window=self.window, points_url="", marks=tuple(indexes))
@@ -88,40 +130,54 @@ class DashboardPage:
 def build_dashboard_page(
     viewer: Viewer, dashboard: Dashboard, params: Mapping[str, str], zone: dt.tzinfo, *, wait_for_ranking: bool = False
 ) -> DashboardPage:
-    """Build the dashboard for the time range in `params`."""
+    """Build the dashboard for the time range, broker and vhost in `params`."""
     rights, now_ms = viewer.rights, viewer.now_ms
     window_params = {name: params[name] for name in ("range", "from", "to") if name in params}
     brokers = list_broker_states(rights, now_ms)
     read_markers = cache(partial(_read_markers, rights, zone))
+    scope = parse_query_scope(params)
     panels = []
     for panel in viewer.list_panels(dashboard):
-        url, revision = replace(panel.chart, window=window_params), compute_revision(panel)
+        url, revision = narrow_chart(replace(panel.chart, window=window_params), scope), compute_revision(panel)
         # An edited chart gets a new key, so that the browser doesn't join its points to those of the old series.
         key = f"p{panel.id}-{revision}"
+        edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
+        elsewhere = describe_other_scopes(url, scope, viewer.broker_names)
+        if panel.problems:
+            problems = build_problem_list(viewer, panel.problems, scope, key)
+            title = _format_title(viewer, panel, AREAS[panel.problems.area], elsewhere)
+            panels.append(ShownPanel(panel.id, title, problems=problems))
+            continue
+        if url.is_number and url.parts:
+            title = _format_title(viewer, panel, ", ".join(dict.fromkeys(one.word for one in url.metrics)), elsewhere)
+            tile = build_number_tile(rights, brokers, url, key)
+            panels.append(ShownPanel(panel.id, title, edit_url, tile=tile, explore_url=build_chart_page_url(url)))
+            continue
         chart = build_chart_page(
             rights,
             url,
             zone,
             now_ms,
             key=key,
-            title=panel.title,
             with_marks=False,
             brokers=brokers,
             wait_for_ranking=wait_for_ranking,
         )
-        chart = _add_object_to_subtitle(chart) if panel.title else _add_filters_to_title(viewer, chart)
+        chart = _add_object_to_subtitle(chart) if panel.title else chart
+        title = _format_title(viewer, panel, chart.figure.title, elsewhere)
+        chart = replace(chart, figure=msgspec.structs.replace(chart.figure, title=title))
         past_ms = None if chart.window.is_rolling else chart.window.end_ms
         chart = replace(chart, marks=read_markers(frozenset(chart.timeline_targets), past_ms))
-        edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
-        panels.append(PanelChart(panel.id, chart, edit_url))
-    windows = [one.chart.window for one in panels if one.chart.brokers]
+        panels.append(ShownPanel(panel.id, title, edit_url, chart))
+    windows = [one.chart.window for one in panels if one.chart and one.chart.brokers]
     window = min(windows, key=lambda one: one.start_ms) if windows else parse_window(window_params, now_ms, None)
     # A list can cover many brokers. Only those with a line count, unless missing data leaves no lines at all.
-    charted = {series.source.broker_id for one in panels for series in one.chart.series}
-    charted = charted or {broker.id for one in panels for broker in one.chart.brokers}
+    charted = {broker_id for one in panels for broker_id in one.broker_ids}
+    charted = charted or {broker.id for one in panels if one.chart for broker in one.chart.brokers}
     rows = [broker for broker in load_brokers_with_status_fields() if broker.pk in charted]
     stale = build_stale_data_warning(rights, rows, now_ms, include_paused=True)
-    return DashboardPage(dashboard, tuple(panels), window, stale, viewer.may_edit(dashboard))
+    at_ms = max((broker.at_ms or 0 for broker in brokers if broker.id in charted), default=0)
+    return DashboardPage(dashboard, tuple(panels), window, stale, viewer.may_edit(dashboard), at_ms)
 
 
 def _read_markers(
@@ -141,14 +197,14 @@ def _add_object_to_subtitle(chart: ChartPage) -> ChartPage:
     return replace(chart, figure=msgspec.structs.replace(chart.figure, says=says))
 
 
-def _add_filters_to_title(viewer: Viewer, chart: ChartPage) -> ChartPage:
-    """Append the lists' teams, vhosts and patterns, which distinguish panels of the same metric."""
-    filters = [
-        (viewer.team_names[top.team] if top.team else "", top.vhost, top.selection.summarize(f"{top.kind}s"))
-        for top in chart.address.tops
-    ]
-    names = dict.fromkeys(format_display_name(name) for row in filters for name in row if name)
-    return replace(chart, figure=msgspec.structs.replace(chart.figure, title=" · ".join((chart.figure.title, *names))))
+def _format_title(viewer: Viewer, panel: Panel, default: str, elsewhere: str) -> str:
+    """Return the panel's title, or else `default` with the teams, vhosts and patterns that distinguish the panel."""
+    filters = [viewer.team_names[panel.problems.team]] if panel.problems and panel.problems.team else []
+    for top in panel.chart.tops:
+        filters += [viewer.team_names[top.team] if top.team else "", top.vhost or ""]
+        filters.append(top.selection.summarize(f"{top.kind}s"))
+    title = panel.title or " · ".join((default, *dict.fromkeys(format_display_name(name) for name in filters if name)))
+    return f"{title} ({elsewhere})" if elsewhere else title
 
 
 def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: dt.tzinfo, now_ms: int) -> View:
@@ -159,8 +215,8 @@ def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: d
         return View(cells={}, shape=UNAVAILABLE_SHAPE)
     page = build_dashboard_page(viewer, dashboard, params, zone)
     return View(
-        cells={**page.stale.cells, **{key: cell for one in page.panels for key, cell in one.chart.cells.items()}},
-        charts={key: points for one in page.panels for key, points in read_live_points(one.chart).items()},
-        at_ms=max((broker.at_ms or 0 for one in page.panels for broker in one.chart.brokers), default=0),
+        cells={**page.stale.cells, **{key: cell for one in page.panels for key, cell in one.cells.items()}},
+        charts={key: points for chart in page.charts for key, points in read_live_points(chart).items()},
+        at_ms=page.at_ms,
         shape=page.content_hash,
     )

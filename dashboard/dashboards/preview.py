@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from brokers.alerts.rules_file import FileDifference
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.dashboards.document import DashboardDocument, PanelDocument
+from dashboard.dashboards.models import AREAS
 
 
 def describe_changes(difference: FileDifference[DashboardDocument]) -> list[tuple[str, list[str]]]:
@@ -38,6 +39,8 @@ def _describe_panels(fields: Mapping[str, tuple[object, object]]) -> Iterator[st
 
 
 def _get_title(panel: PanelDocument) -> str:
+    if panel.problems:
+        return panel.title or AREAS[panel.problems]
     metrics = dict.fromkeys(get_chartable_metrics(one.kind)[one.metric].word for one in panel.series)
     names = dict.fromkeys(
         name for one in panel.series if (name := one.name or one.selection.summarize(f"{one.kind}s") or one.team)

@@ -22,7 +22,7 @@ from dashboard.charts.queries.visible_url import restrict_chart_url
 from dashboard.core.cells import hash_static_content
 from dashboard.core.ids import parse_id
 from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluster_dashboard, build_team_dashboard
-from dashboard.dashboards.models import Dashboard, Panel
+from dashboard.dashboards.models import Dashboard, Panel, ProblemFilter
 from dashboard.teams.queries.directory import VisibleTeams
 
 NOT_FOUND: Final = "This dashboard doesn’t exist, or you don’t have access to it."
@@ -121,7 +121,14 @@ class Viewer:
         )
 
     def has_hidden_series(self, *panels: Panel) -> bool:
-        return any(self.find_hidden(panel).params for panel in panels)
+        return any(self.find_hidden(panel).params or self._has_hidden_team(panel) for panel in panels)
+
+    def _has_hidden_team(self, panel: Panel) -> bool:
+        return bool(panel.problems and panel.problems.team in self._all_team_ids - self.team_names.keys())
+
+    def _restrict_problems(self, panel: Panel) -> ProblemFilter | None:
+        team = panel.problems.team if panel.problems else None
+        return panel.problems if team is None or team in self.team_names else None
 
     def list_panels(self, dashboard: Dashboard) -> list[Panel]:
         """Return the panels with only their visible series.
@@ -129,7 +136,10 @@ class Viewer:
         A panel without any is left out, because its title may describe what is hidden. If its brokers or teams were
         removed, it remains for the users who could see them all.
         """
-        panels = [replace(panel, chart=self.restrict(panel)) for panel in dashboard.get_panels()]
+        panels = [
+            replace(panel, chart=self.restrict(panel), problems=self._restrict_problems(panel))
+            for panel in dashboard.get_panels()
+        ]
         return [panel for panel in panels if not panel.is_empty or self.rights.has_role(Role.VIEWER)]
 
     def get_panel_or_404(self, dashboard: Dashboard, panel_id: str) -> Panel:

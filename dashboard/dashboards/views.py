@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import asdict
 from typing import Any
+from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.core.exceptions import BadRequest
@@ -17,6 +19,8 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
+from dashboard.charts.plots.chart_url import ChartUrl
+from dashboard.core.batch import share_results_within_request
 from dashboard.core.cells import hash_static_content
 from dashboard.core.forms.base import Form
 from dashboard.core.ids import parse_whole_number
@@ -25,7 +29,7 @@ from dashboard.core.responses import build_download_response
 from dashboard.dashboards import actions
 from dashboard.dashboards.built_in import CLUSTER_KEY
 from dashboard.dashboards.files import dump_dashboards, parse_panel_chart
-from dashboard.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm
+from dashboard.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm, ProblemPanelForm
 from dashboard.dashboards.models import NAME_LENGTH, Dashboard, Panel
 from dashboard.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
 from dashboard.dashboards.preview import describe_changes
@@ -38,10 +42,13 @@ _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 def list_dashboards(request: HttpRequest) -> HttpResponse:
     viewer = _get_viewer(request)
     dashboards = [*viewer.list_saved(), *viewer.list_built_in()]
-    return render(request, "charts/dashboards/list.html", {"dashboards": dashboards})
+    return render(
+        request, "charts/dashboards/list.html", {"dashboards": dashboards, "scope_query": _build_scope_query(request)}
+    )
 
 
 @require_safe
+@share_results_within_request()
 def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     viewer = _get_viewer(request)
     dashboard = viewer.find(key)
@@ -50,6 +57,9 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
             raise Http404(NOT_FOUND)
         # An open page ignores an error response, and would keep showing its charts.
         return render(request, "charts/dashboards/unavailable.html", {"message": NOT_FOUND, "shape": UNAVAILABLE_SHAPE})
+    if key.startswith(f"{CLUSTER_KEY}-"):
+        query = request.GET.dict() | {"broker": key.removeprefix(f"{CLUSTER_KEY}-")}
+        return redirect(f"{reverse('pages:dashboard', args=[CLUSTER_KEY])}?{urlencode(query)}")
     page = build_dashboard_page(
         viewer,
         dashboard,
@@ -61,17 +71,27 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
         "page": page,
         "dashboard": dashboard,
         "charts": page.build_charts(timezone.get_current_timezone_name()),
-        "params": {"dashboard": key, "personal": viewer.has_personal_view(dashboard), **page.window.query},
+        "params": {
+            "dashboard": key,
+            "personal": viewer.has_personal_view(dashboard),
+            **_get_scope_params(request),
+            **page.window.query,
+        },
         "may_change_sharing": viewer.owns(dashboard) and viewer.may_share,
         "is_fullscreen": request.GET.get("fullscreen", "0") not in {"0", "false"},
-        "cluster_links": _list_cluster_links(viewer) if key.startswith(CLUSTER_KEY) else [],
+        "scope_query": _build_scope_query(request),
     }
     return render(request, "charts/dashboards/page.html", context)
 
 
-def _list_cluster_links(viewer: Viewer) -> list[tuple[str, str]]:
-    links = [(f"{CLUSTER_KEY}-{pk}", name) for pk, name in viewer.broker_names.items()]
-    return [(CLUSTER_KEY, "All brokers"), *links] if len(links) > 1 else []
+def _get_scope_params(request: HttpRequest) -> dict[str, str]:
+    return {name: value for name in ("broker", "vhost") if (value := request.GET.get(name))}
+
+
+def _build_scope_query(request: HttpRequest) -> str:
+    """Return the suffix that keeps the selected broker and vhost in a link."""
+    params = _get_scope_params(request)
+    return f"?{urlencode(params)}" if params else ""
 
 
 @require_safe
@@ -148,6 +168,25 @@ def add_panel(request: HttpRequest) -> HttpResponse:
         return dashboard
 
     return _run_dialog(request, "add_panel", form, save)
+
+
+@_require_get_or_post
+def edit_problem_panel(request: HttpRequest, key: str, panel_id: str = "") -> HttpResponse:
+    """Add a list of open problems, or edit the one with `panel_id`."""
+    viewer = _get_viewer(request)
+    dashboard = viewer.get_editable_or_404(key)
+    panel = viewer.get_panel_or_404(dashboard, panel_id) if panel_id else None
+    initial = {"title": panel.title, **asdict(panel.problems)} if panel and panel.problems else {}
+    form = ProblemPanelForm(viewer, _get_data(request), initial=initial)
+
+    def save(actor: Actor) -> None:
+        title = form.cleaned_data["title"]
+        if panel:
+            actions.set_panel_problems(actor, dashboard, panel.id, title, form.problem_filter)
+        else:
+            actions.add_panel(actor, dashboard, Panel(ChartUrl(), title, problems=form.problem_filter))
+
+    return _run_dialog(request, "problem_panel", form, save, dashboard, panel=panel)
 
 
 @require_POST
@@ -242,7 +281,7 @@ def _run_dialog(
     **context: Any,
 ) -> HttpResponse:
     """Show a dialog, or call `save` if its form is valid. Then redirect to the result, or back to `dashboard`."""
-    back_url = dashboard.get_absolute_url() if dashboard else reverse("pages:dashboards")
+    back_url = dashboard.get_absolute_url() + _build_scope_query(request) if dashboard else reverse("pages:dashboards")
     if form.is_valid():
         try:
             return redirect(save(get_request_actor(request)) or back_url)

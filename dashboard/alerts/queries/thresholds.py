@@ -7,38 +7,52 @@ from dataclasses import dataclass
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.problems import PROBLEMS
-from brokers.metrics.registry import Form, get_metric_definition, list_metrics
+from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from brokers.text import formats
 from brokers.units.numbers import format_number
 from brokers.units.quantities import parse_quantity
+from dashboard.charts.plots.chart_metrics import INTERNAL_METRICS, get_chartable_metrics
 
 # The most commonly used metrics are listed first, in this order.
 _FIRST: dict[Kind, tuple[str, ...]] = {
     Kind.QUEUE: (
         "time_lag",
+        "total",
         "consumer_state",
         "ready",
         "unacked",
         "growth",
+        "failure_ratio",
         "drain_time_recent",
         "losing_messages",
         "down",
     ),
-    Kind.NODE: ("running", "memory_alarm", "disk_alarm"),
+    Kind.NODE: (
+        "running",
+        "memory_alarm",
+        "disk_alarm",
+        "memory_share",
+        "disk_free",
+        "fd_share",
+        "connections",
+        "uptime",
+    ),
     Kind.BROKER: (
         STALENESS,
         "partitioned",
-        "address_unreachable",
-        "prometheus_unusable",
-        "vhosts_closed",
+        "total",
+        "connections",
         "probe_failed",
-        "probe_time",
         "confirm_gap",
         "unroutable_rate",
         "connection_open_rate",
+        "probe_time",
+        "address_unreachable",
+        "prometheus_unusable",
+        "vhosts_closed",
     ),
-    Kind.VHOST: ("unroutable_rate", "confirm_gap"),
+    Kind.VHOST: ("unroutable_rate", "confirm_gap", "total", "ready", "publish_rate", "ack_rate", "consumers", "queues"),
 }
 KINDS = (Kind.QUEUE, Kind.NODE, Kind.BROKER, Kind.VHOST, Kind.EXCHANGE)
 _MIB = 2**20
@@ -88,6 +102,8 @@ def get_threshold_unit(kind: Kind, name: str) -> ThresholdUnit:
 
 
 def get_metric_label(kind: Kind, name: str) -> str:
+    if style := get_chartable_metrics(kind).get(name):
+        return style.word
     spec = get_metric_definition(kind, name)
     return spec.label if spec else "No response" if name == STALENESS else PROBLEMS.get((kind, name), name)
 
@@ -116,7 +132,8 @@ def get_default_metric(kind: Kind) -> str:
 
 
 def _list_metrics_for_threshold_rules(kind: Kind) -> list[str]:
-    return [spec.name for spec in list_metrics(kind) if spec.form is not Form.COUNTER and spec.unit != "code"]
+    metrics = get_chartable_metrics(kind).values()
+    return [one.name for one in metrics if one.base_unit != "code" and one.name not in INTERNAL_METRICS]
 
 
 def _format_option_label(kind: Kind, name: str) -> str:

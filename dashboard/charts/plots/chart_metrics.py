@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from brokers.metrics import registry
-from brokers.metrics.registry import Form, MetricDefinition
+from brokers.metrics.registry import Form, MetricAggregation, MetricDefinition
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.figures import UNKNOWN, Axis
 
@@ -31,6 +31,12 @@ _CODES = {
 # These are infinite while a backlog is growing, which a line can't show.
 _ENDLESS = frozenset({"drain_time", "drain_time_recent"})
 NEVER = "never or unknown"
+_NOT_ADDITIVE_UNITS = frozenset({"s", "ratio", "flag", "code"})
+# The registry's labels are written for sentences, where the value's unit tells these metrics apart.
+_LABELS = {"total": "Depth", "memory_used": "Resident memory", "processes_used": "Erlang processes"}
+# These describe Warren's own calculations. Menus omit them, but URLs, files and the API accept them.
+INTERNAL_METRICS = frozenset({"lag_source", "uncounted", "tentative", "statistics_interval"})
+_COMMON = ("total", "ready", "unacked", "time_lag", "publish_rate", "ack_rate", "consumers", "failure_ratio")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +57,9 @@ class MetricStyle:
     steps: bool = False
     # The text shown for a missing value.
     missing: str = UNKNOWN
+    # The registry's unit, in which thresholds are parsed.
+    base_unit: str = ""
+    can_sum: bool = False
 
 
 @cache
@@ -77,19 +86,18 @@ def get_all_chartable_metrics() -> dict[str, MetricStyle]:
     return measures
 
 
-@cache
-def group_metrics_by_kind() -> list[tuple[str, list[MetricStyle]]]:
-    """Return the metrics grouped by the object types that have them, with queue metrics first."""
-    groups: dict[str, list[MetricStyle]] = {}
-    for metric in get_all_chartable_metrics().values():
-        kinds = ", ".join(f"{kind.value}s" for kind in list_object_kinds_with_metric(metric.name))
-        groups.setdefault(kinds.capitalize(), []).append(metric)
-    return list(groups.items())
+def list_metric_choices(chosen: str) -> list[tuple[str, str]]:
+    """Return the name and label of each menu entry, with the common metrics first."""
+    metrics = get_all_chartable_metrics()
+    others = metrics.keys() - _COMMON - (INTERNAL_METRICS - {chosen})
+    return [(name, metrics[name].word) for name in (*_COMMON, *sorted(others, key=lambda name: metrics[name].word))]
 
 
 def _build_metric_style(measure: MetricDefinition) -> MetricStyle:
     axis, words = _CODES.get(measure.name) or _AXES.get(measure.unit, (Axis.STOCK, measure.unit))
     steps = measure.form is Form.STATE or measure.unit in {"flag", "count"}
-    word = measure.label or measure.name.replace("_", " ").capitalize()
+    word = _LABELS.get(measure.name, measure.label)
     missing = NEVER if measure.name in _ENDLESS else UNKNOWN
-    return MetricStyle(measure.name, word, words, axis, measure.says, steps, missing)
+    is_summed = measure.over in {MetricAggregation.SUM, MetricAggregation.OF_SUMS}
+    can_sum = is_summed and measure.unit not in _NOT_ADDITIVE_UNITS
+    return MetricStyle(measure.name, word, words, axis, measure.says, steps, missing, measure.unit, can_sum)

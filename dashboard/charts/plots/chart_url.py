@@ -5,6 +5,10 @@
 - `top=10:ready:mean:queue:1:%2F` adds a list, here the 10 queues with the most ready messages on average. The broker
   can be `*`, the vhost is optional, and `:name=PATTERN`, `:team=ID`, `:order=lowest` and `:skip=dlq` can follow. So
   can `:include=A,B`, `:exclude=A,B` and `:work_queues_only=1`.
+- `sum=ready:queue:1:%2F` adds one line for the sum of all matching objects. It accepts the filters of a list.
+- `warning=…` and `critical=…` are thresholds in the first metric's unit. With `below=1`, low values cross them.
+- `usual=1` shades the usual range of the first series.
+- `show=number` shows the current values instead of lines on a dashboard.
 - `compare=day` or `compare=week` overlays the same period from yesterday or last week.
 - `range=…` or `from=…&to=…` sets the time range.
 - `step=…` requests a longer interval between points, in seconds.
@@ -25,7 +29,8 @@ from brokers.registry.selection import EVERYTHING, NameSelection
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.units.quantities import parse_whole_quantity
-from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.chart_metrics import MetricStyle, get_chartable_metrics
+from dashboard.charts.plots.limits import LEVELS, NO_LIMITS, Limits, parse_limits
 from dashboard.core.ids import parse_id
 from dashboard.core.time_range.window import parse_url_time_ms
 
@@ -76,6 +81,7 @@ class TopRanking:
     """A list of the objects that match a vhost, a selection and a team, limited to the `number` highest or lowest.
 
     If `broker_id` or `vhost` is None, the list covers all that the viewer can access. `team` is a team's ID.
+    With `is_sum`, all matching objects are added up instead of ranked.
     """
 
     number: int
@@ -88,11 +94,20 @@ class TopRanking:
     team: int | None = None
     lowest: bool = False
     skip_dlq: bool = False
+    is_sum: bool = False
+
+    def as_sum(self) -> TopRanking:
+        """Return the sum of the matching objects. Raises ValueError if the metric can't be added up."""
+        metric = get_chartable_metrics(self.kind)[self.measure]
+        if not metric.can_sum:
+            raise ValueError(f"{metric.word} can’t be summed. Only counts, sizes and rates can.")
+        return replace(self, number=1, by="max", lowest=False, is_sum=True)
 
     @property
     def url_param_value(self) -> str:
-        """The value of the `top` URL parameter."""
-        parts = [str(self.number), self.measure, self.by, self.kind.value, str(self.broker_id or ALL_BROKERS)]
+        """The value of the `top` or `sum` URL parameter."""
+        parts = [self.measure] if self.is_sum else [str(self.number), self.measure, self.by]
+        parts += [self.kind.value, str(self.broker_id or ALL_BROKERS)]
         parts += [] if self.vhost is None else [_percent_encode(self.vhost)]
         include, exclude = self.selection.include, self.selection.exclude
         parts += [f"{'include' if len(include) > 1 else 'name'}={_encode_patterns(include)}"] if include else []
@@ -116,6 +131,34 @@ class ChartUrl:
     step_s: int = 0
     problems: tuple[str, ...] = ()
     panel: str = ""
+    limits: Limits = NO_LIMITS
+    usual: bool = False
+    is_number: bool = False
+
+    @property
+    def parts(self) -> tuple[ChartSeries | TopRanking, ...]:
+        """The series, then the lists, then the sums, as they are drawn."""
+        return (*self.sources, *sorted(self.tops, key=lambda top: top.is_sum))
+
+    @property
+    def metrics(self) -> list[MetricStyle]:
+        return [get_chartable_metrics(part.kind)[part.measure] for part in self.parts]
+
+    @property
+    def first_metric(self) -> MetricStyle | None:
+        """The metric on the left axis, whose unit the thresholds have."""
+        return next(iter(self.metrics), None)
+
+    @property
+    def active_limits(self) -> Limits:
+        """The thresholds, unless the series that they were set for has been removed or hidden."""
+        return self.limits.select_for(self.first_metric)
+
+    def check_number(self) -> None:
+        """Raise ValueError if the chart is to be shown as a number, but has a metric that isn't one."""
+        for metric in self.metrics if self.is_number else ():
+            if metric.base_unit == "code":
+                raise ValueError(f"{metric.word} is not a quantity, so it can’t be shown as a number.")
 
     @property
     def broker_ids(self) -> frozenset[int] | None:
@@ -132,7 +175,12 @@ class ChartUrl:
     def params(self) -> list[tuple[str, str]]:
         """The URL parameters, excluding the time window."""
         pairs = [("s", source.url_param_value) for source in self.sources]
-        pairs += [("top", top.url_param_value) for top in self.tops]
+        pairs += [("sum" if top.is_sum else "top", top.url_param_value) for top in self.tops]
+        if self.limits.levels:
+            pairs += self.active_limits.texts.items()
+            pairs += [("below", "1")] if self.active_limits.below else []
+        pairs += [("usual", "1")] if self.usual else []
+        pairs += [("show", "number")] if self.is_number else []
         pairs += [("compare", self.compare)] if self.compare else []
         pairs += [("step", str(self.step_s))] if self.step_s else []
         pairs += [("panel", self.panel)] if self.panel else []
@@ -173,6 +221,7 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
     problems: list[str] = []
     sources = _parse_repeated_param(params.get("s", ()), _parse_series, problems)
     tops = _parse_repeated_param(params.get("top", ()), parse_top_ranking, problems)
+    tops += _parse_repeated_param(params.get("sum", ()), _parse_sum, problems)
     if len(sources) > MOST_SERIES:
         problems.append(
             f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
@@ -192,9 +241,25 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
         name: normalize_timestamp(window[name], zone, latest=name == "to") for name in ("from", "to") if name in window
     }
     panel = _get_last_param_value(params, "panel")[:_LONGEST_PANEL]
-    return ChartUrl(
+    chart = ChartUrl(
         tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems), panel
     )
+    try:
+        return _add_display_options(chart, params)
+    except ValueError as error:
+        return replace(chart, problems=(*chart.problems, str(error)))
+
+
+def _add_display_options(chart: ChartUrl, params: Mapping[str, Sequence[str]]) -> ChartUrl:
+    warning, critical, below, usual, show = (
+        _get_last_param_value(params, name) for name in (*LEVELS, "below", "usual", "show")
+    )
+    if show not in {"", "chart", "number"}:
+        raise ValueError("A panel can show a chart or a number.")
+    limits = parse_limits(chart.first_metric, warning, critical, below=below == "1")
+    chart = replace(chart, limits=limits, usual=usual == "1", is_number=show == "number")
+    chart.check_number()
+    return chart
 
 
 def normalize_timestamp(text: str, zone: dt.tzinfo, *, latest: bool = False) -> str:
@@ -272,6 +337,12 @@ def parse_top_ranking(parts: list[str]) -> TopRanking:
         raise ValueError("A list can only skip dead-letter queues. Use skip=dlq.")
     lowest, skip_dlq = filters.get("order") == "lowest", "skip" in filters and kind is Kind.QUEUE
     return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, selection, team, lowest, skip_dlq)
+
+
+def _parse_sum(parts: list[str]) -> TopRanking:
+    if sum(not part.startswith(_LIST_OPTIONS) for part in parts) not in {3, 4}:
+        raise ValueError("Invalid sum in the URL. The format is metric:kind:broker:vhost.")
+    return parse_top_ranking(["1", parts[0], "max", *parts[1:]]).as_sum()
 
 
 def _encode_patterns(patterns: Sequence[str]) -> str:

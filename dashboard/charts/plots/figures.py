@@ -63,6 +63,14 @@ class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
     remove_url: str = ""
 
 
+class Threshold(msgspec.Struct, frozen=True):
+    """A labeled horizontal line on the left axis. `tone` is a severity, or "" for a neutral color."""
+
+    value: float
+    text: str
+    tone: str = ""
+
+
 class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
     """A chart's title, axes and lines.
 
@@ -83,6 +91,7 @@ class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
     right_floor: float = 1
     # The metric whose usual range is drawn behind the lines.
     usual: str = ""
+    thresholds: tuple[Threshold, ...] = ()
 
     @property
     def metrics(self) -> tuple[str, ...]:
@@ -90,7 +99,10 @@ class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def serialize(self) -> dict[str, object]:
         """Return the definition as JSON data for charts.js."""
-        return msgspec.structs.asdict(self) | {"traces": [msgspec.structs.asdict(trace) for trace in self.traces]}
+        return msgspec.structs.asdict(self) | {
+            "traces": [msgspec.structs.asdict(trace) for trace in self.traces],
+            "thresholds": [msgspec.structs.asdict(threshold) for threshold in self.thresholds],
+        }
 
 
 DASHED = "6px,4px"

@@ -18,6 +18,11 @@ _FORMATS: dict[Axis | None, Callable[[float], str]] = {
 }
 
 
+def format_axis_value(axis: Axis, value: float) -> str:
+    """Format a quantity as the legend does."""
+    return _FORMATS.get(axis, formats.format_count)(value)
+
+
 def build_legend_rows(figure: ChartDefinition, points: ChartPoints | None) -> list[tuple[Trace, str]]:
     """Return each line with its latest value. The value is "" if it is left to the browser."""
     values, rows = points.columns if points else {}, []

@@ -97,13 +97,15 @@ def get_object_name(source: ChartSeries, broker: str) -> str:
     return format_display_name(source.vhost if source.kind is Kind.VHOST else source.name)
 
 
-def build_chart_lines(readable: Sequence[ReadableSeries], ambiguous: Container[ChartSeries]) -> list[ChartLine]:
+def build_chart_lines(
+    readable: Sequence[ReadableSeries], ambiguous: Container[ChartSeries], sums: Sequence[ChartLine] = ()
+) -> list[ChartLine]:
     """Return a chart line for each series. A name has only the parts that are needed to tell the lines apart.
 
-    The series in `ambiguous` always get their vhost.
+    The series in `ambiguous` always get their vhost. `sums` are the chart's other lines.
     """
-    has_many_metrics = len({series.source.measure for series in readable}) > 1
-    has_one_object = len({_get_object_lookup_key(series.source) for series in readable}) == 1
+    has_many_metrics = len({series.source.measure for series in readable} | {line.measure.name for line in sums}) > 1
+    has_one_object = not sums and len({_get_object_lookup_key(series.source) for series in readable}) == 1
     lines = []
     for number, series in enumerate(readable):
         source = series.source

@@ -29,6 +29,8 @@ def format_chart_title(readable: Sequence[ReadableSeries], address: ChartUrl) ->
     title = ", ".join(metrics) if len(metrics) <= _METRICS_IN_TITLE else f"{len(metrics)} metrics"
     if not address.tops and len({(series.of, series.location) for series in readable}) == 1:
         return f"{title} · {readable[0].of}"
+    if address.tops and not sources and all(top.is_sum for top in address.tops):
+        return title
     if len({part.kind for part in parts}) == 1:
         return f"{title} by {parts[0].kind.value}"
     return title or "Chart"

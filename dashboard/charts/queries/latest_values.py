@@ -46,7 +46,7 @@ def add_latest_line_values(
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
         if targets and key in points.columns:
-            values = [_read_latest_values(get_snapshot(target.broker_id), target)[0] for target in targets]
+            values = [read_latest_value(get_snapshot(target.broker_id), target) for target in targets]
             latest[key] = float(sum_over_brokers(targets[0].metrics[0], np.array(values)))
     return _add_columns(points, latest)
 
@@ -88,6 +88,11 @@ def _read_latest_values(snapshot: LatestSnapshot | None, target: ChartTarget) ->
     if len(rows) == 1:
         return [get_metric_column(snapshot, target.kind, name).item(rows[0]) for name in target.metrics]
     return [_aggregate_rows(snapshot, target, name, rows) for name in target.metrics]
+
+
+def read_latest_value(snapshot: LatestSnapshot | None, target: ChartTarget) -> float:
+    """Return the current value of the target's first metric, or NaN if it is unknown."""
+    return _read_latest_values(snapshot, target)[0]
 
 
 def _aggregate_rows(snapshot: LatestSnapshot, target: ChartTarget, metric_name: str, rows: list[int]) -> float:

@@ -14,6 +14,7 @@ from django.urls import reverse
 from numpy.typing import NDArray
 
 from brokers.text import formats
+from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.plots.chart_metrics import NEVER
@@ -36,8 +37,11 @@ from dashboard.charts.queries.chart_series import (
 )
 from dashboard.charts.queries.labels import add_legend_details, format_chart_title
 from dashboard.charts.queries.latest_values import add_latest_line_values
-from dashboard.charts.queries.series import read_many_series
+from dashboard.charts.queries.numbers import NumberTile, build_number_tile
+from dashboard.charts.queries.series import ChartTarget, read_many_series
+from dashboard.charts.queries.sums import SummedList, resolve_sum, sum_broker_series
 from dashboard.charts.queries.top_lists import ListMembers, find_list_members
+from dashboard.charts.queries.usual import add_usual_range_bands, build_usual_range_legend
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.core.cells import Cell, ChartPoints, View, hash_static_content
@@ -66,11 +70,21 @@ class ChartPage:
     problems: tuple[str, ...]
     marks: tuple[Event, ...] = ()
     lists: tuple[ListMembers, ...] = ()
+    sums: tuple[SummedList, ...] = ()
+    # The preview of a chart that dashboards show as a number.
+    tile: NumberTile | None = None
+
+    @property
+    def targets_by_line(self) -> dict[str, tuple[ChartTarget, ...]]:
+        """What to read for each line that is drawn. Only a sum has several targets."""
+        sums = {one.line.key: one.targets for one in self.sums if one.line.key in self.figure.metrics}
+        return {**{line.key: (series.subject,) for line, series in self.line_and_series_pairs}, **sums}
 
     @property
     def url_params_with_top_n_expanded(self) -> ChartUrl:
         """The chart's URL parameters, with each list replaced by its current members, for permalinks and exports."""
-        return replace(self.address, sources=tuple(series.source for series in self.series), tops=(), panel="")
+        sums = tuple(top for top in self.address.tops if top.is_sum)
+        return replace(self.address, sources=tuple(series.source for series in self.series), tops=sums, panel="")
 
     @property
     def count_note(self) -> str:
@@ -83,15 +97,16 @@ class ChartPage:
 
     @property
     def cells(self) -> dict[str, Cell]:
-        """The count as a live value. Otherwise, every temporary queue would cause the page to be rendered again."""
-        return {self.count_key: Cell(self.count_note)} if self.count_note else {}
+        """The live values. They include the count, or every temporary queue would render the page again."""
+        count = {self.count_key: Cell(self.count_note)} if self.count_note else {}
+        return count | (self.tile.cells if self.tile else {})
 
     @property
     def empty_note(self) -> str:
         """Why the chart's lists have no members, or "" if the chart has a series."""
-        if self.series or not self.lists:
+        if self.series or self.sums or not self.address.tops:
             return ""
-        kinds = " or ".join(dict.fromkeys(f"{members.top.kind.value}s" for members in self.lists))
+        kinds = " or ".join(dict.fromkeys(f"{top.kind.value}s" for top in self.address.tops))
         if self.window.is_rolling:
             return f"No {kinds} match. New matches appear automatically."
         return f"No matching {kinds} have data in this time range."
@@ -100,7 +115,11 @@ class ChartPage:
     def timeline_targets(self) -> list[TimelineTarget]:
         """The objects whose events are marked on the chart."""
         sources = sorted((series.source for series in self.series), key=repr)
-        return [TimelineTarget(source.broker_id, source.vhost, source.kind, source.name) for source in sources]
+        # A sum can have thousands of members, so it shows the events of their vhost or broker.
+        return [
+            *(TimelineTarget(source.broker_id, source.vhost, source.kind, source.name) for source in sources),
+            *(TimelineTarget(target.broker_id, one.top.vhost or "") for one in self.sums for target in one.targets),
+        ]
 
     @property
     def line_and_series_pairs(self) -> list[tuple[ChartLine, ReadableSeries]]:
@@ -113,7 +132,7 @@ class ChartPage:
         """A hash of the page's content, excluding the data points. If the hash changes, the page is rendered again."""
         brokers = [(facts.id, facts.condition, facts.reason_detail) for facts in self.brokers]
         # Sorted, because members that only swap ranks need no new page.
-        lines = sorted((line.key, line.name) for line in self.lines)
+        lines = sorted((line.key, line.name) for line in (*self.lines, *(one.line for one in self.sums)))
         return hash_static_content(lines, bool(self.count_note), self.empty_note, self.problems, self.marks, brokers)
 
 
@@ -147,22 +166,39 @@ def build_chart_page(
         default=None,
     )
     window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))
-    room = (MOST_SERIES - len(address.sources)) // max(1, len(address.tops))
+    has_many_metrics = len({part.measure for part in (*address.parts, *members)}) > 1
+    sums = tuple(
+        summed
+        for top in address.tops
+        if top.is_sum
+        and (summed := resolve_sum(rights, list(facts.values()), top, window, with_metric=has_many_metrics))
+    )
+    ranked, most_lines = [top for top in address.tops if not top.is_sum], MOST_SERIES - len(sums)
+    room = (most_lines - len(address.sources)) // max(1, len(ranked))
     lists = _fit_lists(
-        [find_list_members(rights, facts, top, window, room=room, wait=wait_for_ranking) for top in address.tops],
+        [find_list_members(rights, facts, top, window, room=room, wait=wait_for_ranking) for top in ranked],
         address.sources,
+        most_lines,
     )
     listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
     readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
-    lines = build_chart_lines(readable, {source for one in lists for source in one.ambiguous})
+    lines = build_chart_lines(
+        readable, {source for one in lists for source in one.ambiguous}, [one.line for one in sums]
+    )
+    all_lines = [*lines, *(one.line for one in sums)]
     shift_ms = compute_comparison_offset_ms(address.compare, window.end_ms, zone) if address.compare else 0
-    figure = build_chart_definition(lines, then=COMPARES[address.compare][0] if address.compare else "")
+    figure = build_chart_definition(all_lines, then=COMPARES[address.compare][0] if address.compare else "")
     by_key = {line.key: series for line, series in zip(lines, readable, strict=True)}
     figure = msgspec.structs.replace(
         figure,
         key=key,
         title=title or format_chart_title(readable, address),
-        traces=tuple(add_legend_details(trace, by_key[trace.metric], facts) for trace in figure.traces),
+        traces=tuple(
+            add_legend_details(trace, by_key[trace.metric], facts) if trace.metric in by_key else trace
+            for trace in figure.traces
+        ),
+        thresholds=address.limits.build_lines(all_lines[0].measure) if all_lines else (),
+        usual=readable[0].source.measure if address.usual and can_show_usual_range(readable) else "",
     )
     details = (
         *address.problems,
@@ -173,7 +209,7 @@ def build_chart_page(
             if (broker_id := top.broker_id) and broker_id not in facts
         ),
         *problems,
-        describe_omitted_series(lines),
+        describe_omitted_series(all_lines),
     )
     chart = ChartPage(
         address=address,
@@ -186,6 +222,8 @@ def build_chart_page(
         brokers=tuple(facts.values()),
         problems=tuple(dict.fromkeys(filter(None, details))),
         lists=lists,
+        sums=sums,
+        tile=build_number_tile(rights, brokers, address, f"{key}.number") if address.is_number else None,
     )
     if not with_marks:
         return chart
@@ -193,10 +231,22 @@ def build_chart_page(
     return replace(chart, marks=list_chart_markers(rights, chart.timeline_targets, past_ms))
 
 
-def _fit_lists(lists: Sequence[ListMembers], sources: Sequence[ChartSeries]) -> tuple[ListMembers, ...]:
+def can_show_usual_range(series: Sequence[ReadableSeries]) -> bool:
+    """Return whether the first series is one chosen object, and its metric has a usual range."""
+    return any(
+        not first.is_listed
+        and len(first.subject.slots) == 1
+        and has_usual_range(first.subject.kind, first.source.measure)
+        for first in series[:1]
+    )
+
+
+def _fit_lists(
+    lists: Sequence[ListMembers], sources: Sequence[ChartSeries], most_lines: int
+) -> tuple[ListMembers, ...]:
     """Shorten the lists evenly, so that they fit on one chart with its individual series."""
     by_rank = (source for row in zip_longest(*(one.slots for one in lists)) for source in row if source)
-    shown = set(list(dict.fromkeys((*sources, *by_rank)))[:MOST_SERIES])
+    shown = set(list(dict.fromkeys((*sources, *by_rank)))[:most_lines])
     return tuple(
         replace(one, slots={source: slot for source, slot in one.slots.items() if source in shown}) for one in lists
     )
@@ -227,8 +277,8 @@ class Points:
 
 def read_chart_points(chart: ChartPage) -> Points:
     """Return the points of all the chart's series, aligned to one time grid."""
-    window, drawn = chart.window.rounded_window, chart.line_and_series_pairs
-    subjects = [readable.subject for _, readable in drawn]
+    window, drawn = chart.window.rounded_window, chart.targets_by_line
+    subjects = [target for targets in drawn.values() for target in targets]
     read = read_many_series(subjects, window)
     resolution_ms = max((series.resolution_ms for series in read), default=0)
     if not window.is_rolling and resolution_ms > window.step_ms:
@@ -239,21 +289,29 @@ def read_chart_points(chart: ChartPage) -> Points:
     if not chart.shift_ms:
         at_ms = select_polled_times(at_ms, [series.times_ms for series in read], window.step_ms)
     columns: dict[str, NDArray[np.float64]] = {}
-    lines: list[NDArray[np.float64]] = []
-    for (line, readable), series in zip(drawn, read, strict=True):
-        where, name = align_to_grid(series.times_ms, at_ms, window.step_ms), readable.source.measure
-        columns[line.key] = where.resample(series.values[name])
-        lines.append(columns[line.key])
-        columns |= {f"{line.key}:{part}": where.resample(column) for part, column in get_min_max_band(series, name)}
+    by_target = dict(zip(subjects, read, strict=True))
+    for key, targets in drawn.items():
+        own, name = [by_target[target] for target in targets], targets[0].metrics[0]
+        if len(own) > 1:
+            columns[key] = sum_broker_series(own, name, at_ms, window.step_ms)
+            continue
+        where = align_to_grid(own[0].times_ms, at_ms, window.step_ms)
+        columns[key] = where.resample(own[0].values[name])
+        columns |= {f"{key}:{part}": where.resample(column) for part, column in get_min_max_band(own[0], name)}
     if chart.shift_ms:
-        before = read_many_series(subjects, shift_window(window, chart.shift_ms))
-        for (line, readable), series in zip(drawn, before, strict=True):
-            where = align_to_grid(series.times_ms + chart.shift_ms, at_ms, window.step_ms)
-            columns[f"{line.key}:then"] = where.resample(series.values[readable.source.measure])
+        before = dict(zip(subjects, read_many_series(subjects, shift_window(window, chart.shift_ms)), strict=True))
+        for key, targets in drawn.items():
+            own, name = [before[target] for target in targets], targets[0].metrics[0]
+            columns[f"{key}:then"] = sum_broker_series(own, name, at_ms, window.step_ms, chart.shift_ms)
+    lines = [columns[key] for key in drawn]
     # A live chart ends at its newest point, unless a comparison series may extend beyond that point.
     upto = get_length_without_trailing_nans(lines) if window.is_rolling and not chart.shift_ms else len(at_ms)
     points = ChartPoints(at_ms[:upto], {key: column[:upto] for key, column in columns.items()})
-    points = add_latest_line_values(points, {line.key: series.subject for line, series in drawn}, window)
+    points = add_latest_line_values(points, drawn, window)
+    if chart.figure.usual:
+        points = add_usual_range_bands({chart.figure.key: points}, subjects[0], (chart.figure,), window)[
+            chart.figure.key
+        ]
     return Points(points, window.step_ms, resolution_ms)
 
 
@@ -261,13 +319,14 @@ def build_chart_card(chart: ChartPage, zone: str) -> ChartCard:
     """Build the chart's card. The browser fetches its points, so that they don't delay the page."""
     return ChartCard(
         figure=chart.figure,
-        label=f"{chart.figure.title}: {', '.join(line.name for line, _ in chart.line_and_series_pairs)}",
+        label=f"{chart.figure.title}: {', '.join(trace.name for trace in chart.figure.traces)}",
         points=None,
         window=chart.window,
         points_url=_build_points_url(chart),
         zone=zone,
         cadence_ms=chart.cadence_ms,
         explore_url=build_chart_page_url(replace(chart.address, panel=""), chart.window.query),
+        usual=build_usual_range_legend(chart.series[0].subject, chart.figure, chart.window) if chart.series else None,
         is_custom=True,
     )
 
@@ -275,20 +334,18 @@ def build_chart_card(chart: ChartPage, zone: str) -> ChartCard:
 def _build_points_url(chart: ChartPage) -> str:
     """Return the URL of the chart's points. It names the lists' members, so that it returns the lines on the page."""
     series = [("member" if one.is_listed else "s", one.source.url_param_value) for one in chart.series]
-    options = replace(chart.address, sources=(), tops=(), panel="").params
+    options = replace(chart.url_params_with_top_n_expanded, sources=()).params
     return f"{reverse('pages:charts_points')}?{urlencode([*series, *options, ('key', chart.figure.key)])}"
 
 
 def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
     """Build the Charts page's card, whose legend can remove series."""
-    traces = tuple(
-        trace
-        if series.is_listed
-        else msgspec.structs.replace(
-            trace, remove_url=build_chart_page_url(chart.address.without_series(series.source))
-        )
-        for trace, (_, series) in zip(chart.figure.traces, chart.line_and_series_pairs, strict=True)
-    )
+    urls = {
+        line.key: build_chart_page_url(chart.address.without_series(series.source))
+        for line, series in chart.line_and_series_pairs
+        if not series.is_listed
+    }
+    traces = tuple(msgspec.structs.replace(one, remove_url=urls.get(one.metric, "")) for one in chart.figure.traces)
     removable = replace(chart, figure=msgspec.structs.replace(chart.figure, traces=traces))
     card = build_chart_card(removable, zone)
     return Charts(
@@ -326,7 +383,21 @@ def read_columns_for_export(chart: ChartPage) -> list[Column]:
         for readable, name, series in zip(chart.series, names, before, strict=True):
             values = series.values[readable.source.measure]
             columns.append((f"{name}, {then}", series.times_ms + chart.shift_ms, values))
-    return columns
+    return columns + _read_sum_columns(chart)
+
+
+def _read_sum_columns(chart: ChartPage) -> list[Column]:
+    """Return the sums as they are drawn. Brokers are polled at different times, so a sum has no exact timestamps."""
+    if not chart.sums:
+        return []
+    points = read_chart_points(chart).points
+    suffixes = {"": "", ":then": f", {COMPARES[chart.address.compare][0]}"} if chart.shift_ms else {"": ""}
+    return [
+        (f"{one.top.measure} {one.line.name}{label}", points.times_ms, points.columns[one.line.key + part])
+        for one in chart.sums
+        for part, label in suffixes.items()
+        if one.line.key in points.columns
+    ]
 
 
 def _format_column_name(series: ReadableSeries) -> str:
@@ -353,8 +424,7 @@ def build_chart_page_url(address: ChartUrl, window: Mapping[str, str] | None = N
 
 
 def _describe_resolution(chart: ChartPage, points: Points) -> str:
-    lines = {line.key for line, _ in chart.line_and_series_pairs}
-    if all(np.isnan(points.points.columns[key]).all() for key in lines):
+    if all(np.isnan(points.points.columns[key]).all() for key in chart.figure.metrics):
         never = any(line.measure.missing == NEVER for line, _ in chart.line_and_series_pairs)
         return (
             "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"

@@ -42,8 +42,8 @@ class SuggestedChart:
 def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
     address, teams = chart.address, VisibleTeams(rights)
     rows = []
-    for position, members in enumerate(chart.lists):
-        top = members.top
+    matched = {one.top for one in chart.lists if one.match_count} | {one.top for one in chart.sums}
+    for position, top in enumerate(address.tops):
         details = [describe_list_scope(top.kind, top.broker_id, top.vhost, chart.brokers)]
         if not top.selection.is_one_pattern:
             details.append(top.selection.describe(f"{top.kind}s"))
@@ -57,13 +57,14 @@ def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
             details.append("without dead-letter queues")
         advice = next(filter(None, map(explain_pattern_mistake, top.selection.include)), "")
         order = "Lowest" if top.lowest else "Top"
+        metric = get_chartable_metrics(top.kind)[top.measure].word
         rows.append(
             EditorRow(
-                f"{order} {top.number} by {get_chartable_metrics(top.kind)[top.measure].word} ({BYS[top.by]})",
+                f"Sum of {metric}" if top.is_sum else f"{order} {top.number} by {metric} ({BYS[top.by]})",
                 ", ".join(details),
                 build_chart_page_url(address.without_top_ranking(top)),
                 append_query_params(build_chart_page_url(address), {"list": str(position)}),
-                "" if members.match_count else f"No matches. {advice}",
+                "" if top in matched else f"No matches. {advice}",
             )
         )
     drawn = {series.source for _, series in chart.line_and_series_pairs}

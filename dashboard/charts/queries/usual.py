@@ -36,7 +36,7 @@ def add_usual_range_bands(
 ) -> dict[str, ChartPoints]:
     """Add the data for the shaded band that shows a metric's usual range of values.
 
-    Each chart that has such a band gets two more series, `METRIC:usual-low` and `METRIC:usual-high`.
+    Each chart that has such a band gets two more series, `LINE:usual-low` and `LINE:usual-high`, for its first line.
     """
     result = dict(points)
     for figure in figures:
@@ -44,7 +44,8 @@ def add_usual_range_bands(
         if usual is not None and np.count_nonzero(usual.weeks) and figure.key in points:
             times = points[figure.key].times_ms
             low, high = usual.get_bounds_at(times)
-            band = {f"{figure.usual}:usual-low": low[0], f"{figure.usual}:usual-high": high[0]}
+            line = figure.traces[0].metric
+            band = {f"{line}:usual-low": low[0], f"{line}:usual-high": high[0]}
             result[figure.key] = ChartPoints(times=times, values={**points[figure.key].columns, **band})
     return result
 
@@ -57,7 +58,7 @@ def build_usual_range_legend(subject: ChartTarget, figure: ChartDefinition, wind
     weeks = int(usual.weeks.max())
     if not weeks:
         return UsualRangeLegend("no usual range yet", "The usual range requires one week of history.", available=False)
-    label = f"usual {figure.traces[0].name} rate" if figure.usual.endswith("_rate") else "usual range"
+    label = f"usual {figure.usual.replace('_', ' ')}" if figure.usual.endswith("_rate") else "usual range"
     history = "last week" if weeks == 1 else f"the last {weeks} weeks"
     return UsualRangeLegend(label, _METHOD.format(weeks=history), available=True)
 

@@ -10,7 +10,6 @@ import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
 
-from brokers.metrics.read import Series
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
@@ -22,8 +21,9 @@ from dashboard.charts.plots.grid import (
 )
 from dashboard.charts.plots.points import describe_resolution
 from dashboard.charts.queries.cards import ChartCard, Charts, append_query_params, serialize_points
-from dashboard.charts.queries.latest_values import add_latest_line_values, sum_over_brokers
+from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.series import ChartTarget, read_many_series
+from dashboard.charts.queries.sums import sum_broker_series
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import ChartPoints
@@ -139,7 +139,7 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
         )
         targets[chart][line] = (subject,)
     for name in list_confirm_metrics(all_facts):
-        columns["confirms"][name] = _sum_broker_series(series[len(queues) :], name, at_ms, window.step_ms)
+        columns["confirms"][name] = sum_broker_series(series[len(queues) :], name, at_ms, window.step_ms)
         targets["confirms"][name] = tuple(replace(broker, metrics=(name,)) for broker in brokers)
     by_chart = {}
     for chart, lines in columns.items():
@@ -147,17 +147,3 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
         points = ChartPoints(at_ms[:end], {line: values[:end] for line, values in lines.items()})
         by_chart[chart] = add_latest_line_values(points, targets[chart], window)
     return _OverviewChartData(by_chart, window.step_ms, resolution_ms)
-
-
-def _sum_broker_series(
-    series: Sequence[Series], metric: str, at_ms: NDArray[np.int64], step_ms: int
-) -> NDArray[np.float64]:
-    """Sum a metric's time series across brokers.
-
-    A broker whose history starts later than the others counts as zero until its first value.
-    """
-    if not series:
-        return np.full(len(at_ms), np.nan)
-    values = np.stack([align_to_grid(one.times_ms, at_ms, step_ms).resample(one.values[metric]) for one in series])
-    begun = np.logical_or.accumulate(~np.isnan(values), axis=1)
-    return np.where(begun.any(axis=0), sum_over_brokers(metric, np.where(begun, values, 0.0)), np.nan)

@@ -6,7 +6,7 @@ The values leave out brokers that have no current data, and the page shows a not
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
@@ -20,7 +20,6 @@ from dashboard.common.metrics.metric_cells import build_lag_cell
 from dashboard.core.cells import Cell, Cells
 from dashboard.overview.queries.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
 
-_NOTABLE_SHARE = 0.01
 _FAILURES = {"nack_rate": "{} nacked (est.)", "return_rate": "{} returned", "drop_rate": "{} dropped"}
 
 
@@ -95,31 +94,32 @@ def _build_lag_cells(top: TopQueues, why: str) -> Cells:
 
 def _build_publisher_confirm_cells(fresh: Sequence[VisibleBrokerState], why: str) -> Cells:
     published, confirmed = sum_broker_totals(fresh, "publish_rate"), sum_broker_totals(fresh, "confirm_rate")
-    if published == 0:
-        share, detail = Cell(text="Idle", zero=True), "no messages are being published"
+    # One broker's unknown value must not hide another's failures.
+    rates = {name: float(np.nansum([facts.get_metric_total(name) for facts in fresh])) for name in _FAILURES}
+    failures, failed = _build_publish_failure_cell(fresh, rates), sum(rates.values())
+    detail = "" if math.isnan(published) else f"{formats.format_per_second(published)} published"
+    if failed > 0:
+        headline = Cell(text=f"{formats.format_per_second(failed)} failing")
+    elif not failures.hidden:
+        headline = Cell(text="Delayed")
+    elif published == 0:
+        headline, detail = Cell(text="Idle", zero=True), "no messages are being published"
+    elif any(math.isnan(sum_broker_totals(fresh, name)) for name in ("publish_rate", "return_rate", "drop_rate")):
+        headline = Cell(text=formats.UNKNOWN, unknown=why)
+    elif math.isnan(sum_broker_totals(fresh, "nack_rate")):
+        headline, detail = Cell(text="All routed"), f"{detail}, nacks unknown"
     else:
-        # The two rates are read a moment apart, so their ratio can exceed 1.
-        ratio = float(np.minimum(confirmed / published, 1.0))
-        share = cell_builders.build_percent_cell(ratio, why)
-        opted_out = float(np.minimum(1 - sum_broker_totals(fresh, "received_confirm_rate") / published, 1 - ratio))
-        detail = "of published messages confirmed"
-        if opted_out >= _NOTABLE_SHARE:
-            detail = f"confirmed, {formats.format_percent(opted_out)} sent without confirms"
-        elif np.isnan(opted_out) and 1 - ratio >= _NOTABLE_SHARE:
-            detail = "confirmed; some publishers may not use confirms"
+        headline = Cell(text="No failures")
     return {
-        "page.confirms": share,
+        "page.confirms": headline,
         "page.confirms.detail": Cell(text=detail),
-        "page.confirms.failures": _build_publish_failure_cell(fresh),
+        "page.confirms.failures": failures,
         "page.confirms.publish_rate": cell_builders.build_rate_cell(published, why),
         "page.confirms.confirm_rate": cell_builders.build_rate_cell(confirmed, why),
     }
 
 
-def _build_publish_failure_cell(fresh: Sequence[VisibleBrokerState]) -> Cell:
-    """List the failures. The confirmed share hides some of them, because RabbitMQ confirms unroutable messages too."""
-    # One broker's unknown value must not hide another's failures.
-    rates = {name: float(np.nansum([facts.get_metric_total(name) for facts in fresh])) for name in _FAILURES}
+def _build_publish_failure_cell(fresh: Sequence[VisibleBrokerState], rates: Mapping[str, float]) -> Cell:
     parts = {name: _FAILURES[name].format(formats.format_per_second(rate)) for name, rate in rates.items() if rate > 0}
     waiting = [(facts.get_metric_total("unconfirmed"), facts.get_metric_total("confirm_rate")) for facts in fresh]
     if delayed := sum(count for count, rate in waiting if are_confirms_delayed(count, rate)):

@@ -18,6 +18,8 @@ from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import ChartPoints
 from dashboard.core.time_range.window import parse_window
+from dashboard.queues.queries.status import QueueStatus
+from dashboard.queues.queries.threshold_lines import add_threshold_lines, list_firing_alerts
 
 # Maps the values of the `chart` parameter to chart keys.
 CHART_KEYS = {"depth": "waiting", "lag": "lag", "rates": "flow", "failures": "failures"}
@@ -46,7 +48,9 @@ def select_queue_charts(queue: VisibleQueue, params: Mapping[str, str]) -> tuple
     return tuple(figure for figure in figures if figure.key == CHART_KEYS.get(params["chart"], "waiting"))
 
 
-def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str) -> Charts:
+def build_queue_charts(
+    queue: VisibleQueue, status: QueueStatus, params: Mapping[str, str], now_ms: int, zone: str
+) -> Charts:
     """Return the queue's charts. Only the first has its points, and the browser fetches the others' points."""
     broker_id = queue.facts.id
     figures = select_queue_charts(queue, {})
@@ -56,13 +60,14 @@ def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: i
     points_url, charts_url = f"{reverse('pages:queue_points', args=[broker_id])}?{query}", reverse("pages:charts")
     cadence_ms, first = int(queue.facts.cadence_s * 1000), figures[:1]
     points, window, says = read_chart_points(build_queue_chart_target(queue, first), first, window, cadence_ms)
+    alerts = list_firing_alerts(queue, status)
     cards = {}
     for figure in figures:
         if figure.key == "failures" and queue.detail.type == "stream":
             continue  # A stream's consumers can't reject messages.
         series = tuple(ChartSeries(name, Kind.QUEUE, broker_id, queue.vhost, queue.name) for name in figure.metrics)
         cards[figure.key] = ChartCard(
-            figure=figure,
+            figure=add_threshold_lines(figure, alerts),
             label=f"{figure.title} for {queue.name}, {figure.says}",
             points=points.get(figure.key),
             window=window,
@@ -70,7 +75,7 @@ def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: i
             zone=zone,
             cadence_ms=cadence_ms,
             says=says,
-            explore_url=f"{charts_url}?{ChartUrl(series).query(window.query)}",
+            explore_url=f"{charts_url}?{ChartUrl(series, usual=bool(figure.usual)).query(window.query)}",
             usual=build_usual_range_legend(target, figure, window),
         )
     return Charts(cards=cards, window=window, points_url=points_url)

@@ -68,7 +68,7 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         fetch_queue_details(queue)
     params = request.GET.dict()
     page = build_queue_page(rights, queue, zone, now_ms)
-    charts = build_queue_charts(queue, params, now_ms, timezone.get_current_timezone_name())
+    charts = build_queue_charts(queue, page.status, params, now_ms, timezone.get_current_timezone_name())
     place = {"broker": broker_id, "vhost": queue.vhost, "name": queue.name}
     context = {
         **_build_base_context(request, queue),

@@ -4,6 +4,7 @@ import { HALF_CHARACTER } from "./figure.js";
 import { updateLegend } from "./legend.js";
 import { formatChartTime } from "./time.js";
 import { findIndexAt, getHeights, hasValue, listShownTraces, toPercent } from "./values.js";
+import { onPage } from "../core/page.js";
 
 // The legend points out a line that is this close to the pointer, as a fraction of the plot's height.
 const NEAR = 0.08;
@@ -13,6 +14,9 @@ const LABEL_INSET_PX = 40;
 
 // The chart that has the cursor, with the pointer's `x` and `y` as fractions of the plot, or the `time` set by a key.
 let cursor = null;
+onPage(() => {
+  cursor = null;
+});
 
 /** Let the mouse, touch and the arrow keys move the cursor on a chart. */
 export function watchCursor(chart, onMove) {

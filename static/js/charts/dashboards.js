@@ -1,13 +1,13 @@
 // A dashboard's controls: reordering panels, full-screen mode, and following the time range.
 
 import { resubscribe } from "../shell/live/live.js";
-import { getRangeParams } from "../core/time_range.js";
+import { onPage } from "../core/page.js";
+import { RANGE_PARAMS, getRangeParams } from "../core/time_range.js";
 import { showToast } from "../core/toasts.js";
 
 const STEPS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
-const main = document.getElementById("main");
-const { dashboard, personal } = JSON.parse(main.dataset.params);
 
+const getMain = () => document.getElementById("main");
 const listPanels = () => [...document.querySelectorAll("[data-panel]")];
 const findPanel = (node) => node.closest?.("[data-panel]");
 
@@ -26,6 +26,7 @@ async function move(panel, steps) {
     showToast("The panel was not moved. Reload the page and try again.");
     return;
   }
+  if (!panel.isConnected) return;
   // Move the other panels around this one, which would lose the focus if it were moved itself.
   const panels = listPanels();
   const index = panels.indexOf(panel);
@@ -52,6 +53,7 @@ function markDropTarget(target) {
 }
 
 function setFullscreen(isOn) {
+  const main = getMain();
   const url = new URL(location.href);
   if (isOn) url.searchParams.set("fullscreen", "1");
   else url.searchParams.delete("fullscreen");
@@ -64,8 +66,13 @@ function setFullscreen(isOn) {
 }
 
 // A list's members depend on the range. If they change, so does the page's shape, and live.js refreshes it in place.
-document.addEventListener("warren:window", () => resubscribe("page", { dashboard, personal, ...getRangeParams() }));
-main.addEventListener("click", (event) => {
+function followTimeRange() {
+  const params = JSON.parse(getMain().dataset.params);
+  for (const name of RANGE_PARAMS) delete params[name];
+  resubscribe("page", { ...params, ...getRangeParams() });
+}
+
+function handleClick(event) {
   const item = event.target.closest("[data-move-by]");
   if (item) {
     item.closest("[popover]").hidePopover();
@@ -76,36 +83,60 @@ main.addEventListener("click", (event) => {
     event.preventDefault();
     setFullscreen("enterFullscreen" in toggle.dataset);
   }
-});
-document.addEventListener("keydown", (event) => {
+}
+
+function handleKey(event) {
   if (event.key in STEPS && event.target.matches("[data-move-panel]") && !event.altKey && !event.metaKey) {
     event.preventDefault();
     queueMove(findPanel(event.target), STEPS[event.key]);
-  } else if (event.key === "Escape" && "fullscreen" in main.dataset) {
+  } else if (event.key === "Escape" && "fullscreen" in getMain().dataset) {
     if (!document.querySelector("dialog[open], :popover-open")) setFullscreen(false);
   }
-});
-document.addEventListener("fullscreenchange", () => {
-  if (!document.fullscreenElement) setFullscreen(false);
-});
-main.addEventListener("dragstart", (event) => {
+}
+
+function startDrag(event) {
   if (!event.target.matches?.("[data-move-panel]")) return;
   dragged = findPanel(event.target);
   const { left, top } = dragged.getBoundingClientRect();
   event.dataTransfer.setData("application/x-warren-panel", dragged.id);
   event.dataTransfer.setDragImage(dragged, event.clientX - left, event.clientY - top);
-});
-main.addEventListener("dragover", (event) => {
+}
+
+function followDrag(event) {
   if (!dragged) return;
   markDropTarget(findPanel(event.target));
   if (findPanel(event.target)) event.preventDefault();
-});
-main.addEventListener("drop", (event) => {
+}
+
+function drop(event) {
   if (!dragged) return;
   event.preventDefault();
   queueMove(dragged, listPanels().indexOf(findPanel(event.target)) - listPanels().indexOf(dragged));
-});
-main.addEventListener("dragend", () => {
+}
+
+function endDrag() {
   dragged = null;
   markDropTarget(null);
+}
+
+onPage((signal) => {
+  if (getMain()?.dataset.topic !== "dashboard") return;
+  const listeners = {
+    "warren:window": followTimeRange,
+    click: handleClick,
+    keydown: handleKey,
+    fullscreenchange: () => document.fullscreenElement || setFullscreen(false),
+    dragstart: startDrag,
+    dragover: followDrag,
+    drop,
+    dragend: endDrag,
+  };
+  // A click is captured, so that the full-screen links are handled before they can navigate.
+  for (const [type, listener] of Object.entries(listeners)) {
+    document.addEventListener(type, listener, { signal, capture: type === "click" });
+  }
+  signal.addEventListener("abort", () => {
+    dragged = null;
+    if (document.fullscreenElement) document.exitFullscreen();
+  });
 });

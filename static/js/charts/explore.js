@@ -3,6 +3,7 @@
 import { renderChartImage } from "./image.js";
 import { chartsByKey } from "./charts.js";
 import { copyText } from "../core/copy.js";
+import { onPage } from "../core/page.js";
 import { resubscribe } from "../shell/live/live.js";
 import { buildRangeUrl, getRangeParams, getTimeRange } from "../core/time_range.js";
 import { showToast } from "../core/toasts.js";
@@ -86,7 +87,7 @@ function prefill(field, value) {
 }
 
 // The controls of an empty list appear later, with its first series.
-document.addEventListener("click", (event) => {
+function handleClick(event) {
   const control = event.target.closest("[data-copy-link], [data-chart-png], [data-chart-csv]");
   if (!control) return;
   if (control.matches("[data-chart-csv]")) control.href = buildPermalink(control);
@@ -95,17 +96,23 @@ document.addEventListener("click", (event) => {
     event.preventDefault();
     copyLink(control);
   }
-});
-document.addEventListener("change", ({ target }) => {
-  if (target.matches(".explore-note [name=kind]")) prefillNoteTime();
-});
-// A list's members depend on the range. If they change, live.js refreshes the page in place.
-document.addEventListener("warren:window", () => {
+}
+
+// The members of a list or a sum depend on the range. If they change, live.js refreshes the page in place.
+function followTimeRange() {
   const { address } = JSON.parse(document.getElementById("main").dataset.params);
   const { searchParams } = buildRangeUrl(getRangeParams(), `?${address}`);
-  if (searchParams.has("top")) resubscribe("page", { address: String(searchParams) });
+  if (searchParams.has("top") || searchParams.has("sum")) resubscribe("page", { address: String(searchParams) });
+  prefillNoteTime();
+}
+
+onPage((signal) => {
+  const main = document.querySelector("#main[data-topic=explore]");
+  if (!main) return;
+  main.addEventListener("click", handleClick, { signal });
+  main.addEventListener("change", ({ target }) => target.name === "kind" && prefillNoteTime(), { signal });
+  document.addEventListener("warren:window", followTimeRange, { signal });
+  prefillNoteTime();
+  // After a series is added, typing replaces the search that was kept.
+  document.querySelector("#add-form [name=q][autofocus]")?.select();
 });
-document.addEventListener("warren:window", prefillNoteTime);
-prefillNoteTime();
-// After a series is added, typing replaces the search that was kept.
-document.querySelector("#add-form [autofocus]")?.select();

@@ -4,8 +4,8 @@ import { formatChartTime } from "./time.js";
 import { findExtremes, getColumn, getLastValue, hasValue, listShownTraces } from "./values.js";
 import { formatter } from "./words.js";
 
-// A panel's legend shows this many rows without scrolling (static/css/dashboards.css).
-const VISIBLE_ROWS = 3;
+// A panel's legend with up to this many rows keeps its order.
+const MAX_UNSORTED = 3;
 
 /** Handle the input on all legends. `redraw` is called with the chart that has changed. */
 export function watchLegends(chartsByKey, redraw) {
@@ -72,20 +72,19 @@ export function updateLegend(chart, index, nearest) {
   });
 }
 
-// Sort a legend that may scroll by its latest values. Rows stay in place while the user points at them or tabs through.
+// Sort a long legend by its latest values. Rows stay in place while the user points at them or tabs through.
 function sortRows(chart, legend, rows) {
   const sign = { highest: -1, lowest: 1 }[legend.closest("[data-legend-order]")?.dataset.legendOrder];
-  if (!sign || !chart.points || rows.size <= VISIBLE_ROWS) return;
+  if (!sign || !chart.points || rows.size <= MAX_UNSORTED) return;
   if (!chart.legendKeys || !legend.matches(":hover, :has(:focus-visible)")) {
     const rank = (trace) => sign * (getLastValue(chart, trace) ?? sign * Number.MAX_VALUE);
     chart.legendKeys = [...chart.figure.traces].sort((a, b) => rank(a) - rank(b)).map((trace) => trace.metric);
   }
   const sorted = chart.legendKeys.flatMap((key) => rows.get(key) ?? []);
   if (sorted.every((row, i) => row === legend.children[i])) return;
-  const [focused, { scrollTop }] = [legend.querySelector(":focus"), legend];
+  const focused = legend.querySelector(":focus");
   legend.prepend(...sorted);
   focused?.focus({ preventScroll: true });
-  legend.scrollTop = scrollTop;
 }
 
 function describeLastTime(chart, trace) {

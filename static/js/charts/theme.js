@@ -1,10 +1,13 @@
 // Gives each series its color, and resolves the theme's CSS variables for Plotly and the canvas.
 
+import { onPage } from "../core/page.js";
+
 const PALETTE = Array.from({ length: 10 }, (_, number) => `--x-${number}`);
 const MAX_REMEMBERED = 500;
 
 // The palette color that each series name last had, on any chart of the page.
 const remembered = new Map();
+onPage((signal) => signal.addEventListener("abort", () => remembered.clear()));
 // Cached, because resolving a color forces a style recalculation.
 const resolved = new Map();
 
