@@ -100,7 +100,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
         site.declare(name, 2)
     site.poll()
     api, settings = make_api_client(admin), "/settings/messages"
-    form = Page.open(client_of(admin), f"{settings}/add?broker={site.broker.pk}")
+    form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
     dialog.press("Start collecting", mode="collect")
     [rule] = api.get(RULES)["items"]

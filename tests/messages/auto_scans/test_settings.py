@@ -17,6 +17,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
+DIALOGS = "/settings/automatic-scans"
 PAGE, RULES = "/settings/messages", "/automatic-scans/rules"
 
 
@@ -32,13 +33,13 @@ def block_queue(shop: Broker) -> None:
 def test_the_page_adds_and_deletes_rules_and_explains_blocked_queues(shop):
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
     assert "Automatic scans are disabled" in admin.get(PAGE).text
-    assert admin.post(f"{PAGE}/add", {"broker": "x"}).status_code == 422
-    assert admin.post(f"{PAGE}/add", {"broker": shop.pk, "vhost": "e*"}).status_code == 302
+    assert admin.post(f"{DIALOGS}/add", {"broker": "x"}).status_code == 422
+    assert admin.post(f"{DIALOGS}/add", {"broker": shop.pk, "vhost": "e*"}).status_code == 302
     rule = AutoScanRule.objects.get(vhost="e*", queue="*")
     block_queue(shop)
     page = admin.get(PAGE).text
     assert all(text in page for text in ("&lt;b&gt;.dlq", *safety.TOO_LARGE))
-    admin.post(f"{PAGE}/{rule.pk}/delete")
+    admin.post(f"{DIALOGS}/{rule.pk}/delete")
     assert (shop.auto_scan_rules.count(), shop.auto_scan_queues.count()) == (0, 0)
     assert {"auto_scan_rule.add", "auto_scan_rule.delete"} <= set(AuditEntry.objects.values_list("action", flat=True))
 
@@ -76,7 +77,7 @@ def test_the_status_line_shows_each_state(shop, rf):
         return template.render(Context({"request": request, "broker": shop}))
 
     assert "An administrator can enable" in render()
-    assert f"{PAGE}/add?broker={shop.pk}&amp;vhost=eu" in render(Role.ADMINISTRATOR)
+    assert f"{DIALOGS}/add?broker={shop.pk}&amp;vhost=eu" in render(Role.ADMINISTRATOR)
     shop.auto_scan_rules.create()
     assert "hasn’t checked yet" in render()
     row = shop.auto_scan_queues.create(vhost="eu", queue="<b>.dlq", attempted_ms=0, has_qualified=True)
@@ -91,11 +92,11 @@ def test_the_status_line_shows_each_state(shop, rf):
 def test_raising_delivery_counts_is_an_audited_opt_in(shop):
     user = make_user("maya", Role.ADMINISTRATOR)
     admin, api = client_of(user), make_api_client(user)
-    form = admin.get(f"{PAGE}/add?broker={shop.pk}&queue=*&raise_delivery_counts=on").text
+    form = admin.get(f"{DIALOGS}/add?broker={shop.pk}&queue=*&raise_delivery_counts=on").text
     assert safety.DELIVERY_COUNT_RISK in form
     assert "checked" not in form.partition('name="raise_delivery_counts"')[2].partition(">")[0]
     for option in {"raise_delivery_counts": "on"}, {}:
-        admin.post(f"{PAGE}/add", {"broker": shop.pk, **option})
+        admin.post(f"{DIALOGS}/add", {"broker": shop.pk, **option})
         assert ("May raise delivery counts" in admin.get(PAGE).text) == bool(option)
     api.call("POST", RULES, {"broker_id": shop.pk, "raise_delivery_counts": True})
     assert AutoScanRule.objects.get().raise_delivery_counts
@@ -123,8 +124,8 @@ def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_released_call(shop):
         rule.collected.create(broker=shop, vhost="eu", queue=queue)
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
     values = {"broker": shop.pk, "vhost": "eu", "queue": "a.dlq", "mode": "scan"}
-    assert admin.post(f"{PAGE}/add", {**values, "scan_queues": "["}).status_code == 422
-    assert admin.post(f"{PAGE}/add?next=//other.invalid", values).url == PAGE
+    assert admin.post(f"{DIALOGS}/add", {**values, "scan_queues": "["}).status_code == 422
+    assert admin.post(f"{DIALOGS}/add?next=//other.invalid", values).url == PAGE
     api = make_api_client(make_user("leo", Role.ADMINISTRATOR))
     assert api.call("POST", RULES, {"broker_id": shop.pk, "vhost": "eu", "queue": "b.dlq"}).status_code == 201
     assert [row.queue for row in rule.collected.all()] == ["b.dlq"]

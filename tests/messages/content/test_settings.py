@@ -66,7 +66,7 @@ def test_uploaded_proto_files_are_used_for_decoding(admin: User) -> None:
     assert load_content_reader("orders.dlq").read(build_sample_message({"id": 8})).body.value == {"id": 8}
     assert "Delete the rules first" in page.follow("Delete schema order.proto").press("Delete schema").text
     page = page.follow("Delete rule orders*").press("Delete decoding rule")
-    assert "No schemas" in page.follow("Delete schema order.proto").press("Delete schema").text
+    assert "Schemas 0" in page.follow("Delete schema order.proto").press("Delete schema").text
 
 
 def test_api_manages_schemas_and_rules(admin: User) -> None:

@@ -53,7 +53,7 @@ def test_lists_nonempty_queues_with_a_summary(shop: Broker) -> None:
     said = strip_html(page)
     assert "112 messages in 3 of 4 dead-letter queues. 1 queue is growing: orders.dlq +12/min" in said
     assert "With messages 3 All 4 Growing 1 Older than 7 days 1" in said
-    assert "shop , quorum 100 +12 orders, parcels rejected +1 10 min" in said
+    assert "shop , quorum 100 +12 orders, parcels 10 min" in said
     assert "name match only" in said
     assert "> 8 d" in said
 
