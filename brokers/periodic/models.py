@@ -55,6 +55,12 @@ class BackupResult(models.Model):
     error = models.TextField(blank=True, default="")
 
 
+class HeartbeatPing(models.Model):
+    """The latest accepted heartbeat. The task's own status can't show this, because it also succeeds without a URL."""
+
+    sent_ms = models.BigIntegerField()
+
+
 class DiskSample(models.Model):
     """The free space on the database's disk at one time, for the forecast."""
 

@@ -65,8 +65,6 @@ def _build_headline(page: StatusPage, status: SystemStatus, summary: Sequence[re
         return Cell(text=f"Needs attention: {', '.join(areas)}.", state="warning")
     if page.problems and polling.state != "warning":
         return Cell(text=f"{format_quantity(len(page.problems), 'system problem')} resolving.", state="notice")
-    if polling.state == "ok" and not status.channels:
-        return Cell(text=f"{report.NO_CHANNEL} {polling.text}", state="warning")
     return polling
 
 

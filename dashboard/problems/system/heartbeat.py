@@ -9,6 +9,7 @@ from django.conf import settings
 from brokers import clock
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
+from brokers.periodic.models import HeartbeatPing
 from brokers.periodic.parts import record_failure, record_skip
 from brokers.problems.models import SystemProblem
 from dashboard.problems.system.self_check import check_faults
@@ -36,4 +37,5 @@ def beat() -> bool:
         logger.warning("Could not send the heartbeat: %s", error.detail)
         record_failure(error.detail)
         return False
+    HeartbeatPing(pk=1, sent_ms=clock.now_ms()).save()
     return True

@@ -9,7 +9,6 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers import clock
-from brokers.alerts.models import Channel
 from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.problems.models import Source
 from brokers.severity import Severity
@@ -74,7 +73,6 @@ def problem_list_page(
         "title": "Recommendations" if recommendations else "Problems",
         "other_tab_url": other_tab_url,
         "rights": rights,
-        "needs_channel": rights.is_global_admin and not Channel.objects.filter(enabled=True).exists(),
     }
     return render(request, "problems/page.html", context)
 

@@ -11,7 +11,7 @@ from django.urls import reverse
 from brokers import clock
 from brokers.clock import DAY_MS, MINUTE_MS
 from brokers.periodic.backup_results import WARREN_DATA
-from brokers.periodic.models import BackupResult, TaskStatus
+from brokers.periodic.models import BackupResult, HeartbeatPing, TaskStatus
 from brokers.text import formats
 from dashboard import schedule
 from dashboard.core.config.data_folder import BASE_DIR, COMMAND, INSTALLED
@@ -29,9 +29,10 @@ def check_heartbeat() -> list[Check]:
     status = Button("Open Status", reverse("pages:brokers", fragment="status"))
     if task.failing_since_ms:
         return [Check(f"The last ping failed. {task.error}", buttons=(status,))]
-    if task.succeeded_ms is None or clock.now_ms() - task.succeeded_ms > _RECENT_PING_MS:
+    ping = HeartbeatPing.objects.first()
+    if ping is None or clock.now_ms() - ping.sent_ms > _RECENT_PING_MS:
         return [Check("No recent ping. Warren sends one every minute while alerts work.", buttons=(status,))]
-    return [Check(f"Last ping {formats.format_time_of_day(task.succeeded_ms)}.", is_done=True)]
+    return [Check(f"Last ping {formats.format_time_of_day(ping.sent_ms)}.", is_done=True)]
 
 
 def check_backups() -> list[Check]:
