@@ -32,7 +32,7 @@ _THRESHOLDS = {
 }
 
 
-def _build_template(why: str, **fields: Any) -> Template:
+def _build_template(why: str = "", **fields: Any) -> Template:
     has_owners = fields.get("kind") not in {"node", "broker"}
     return Template(why, RuleDocument.model_validate({**fields, "notify_owners": has_owners}))
 
@@ -40,7 +40,6 @@ def _build_template(why: str, **fields: Any) -> Template:
 # URLs identify a template by its position, so add new ones at the end.
 NUMBERED_TEMPLATES: tuple[Template, ...] = (
     _build_template(
-        "Messages are waiting and the queue has no consumers.",
         name="Backlog without consumers",
         note="Start the queue's consumers, and check their logs to see why they disconnected.",
         measure="consumer_state",
@@ -56,15 +55,13 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"is": "stalled", "for": "20m"},
     ),
     _build_template(
-        "The oldest message is over 30 minutes old. If some queues are meant to wait longer, such as those of offline "
-        "MQTT devices, limit the rule to the other queues.",
+        "Exclude queues that are meant to wait, such as those of offline MQTT devices.",
         name="Messages wait too long",
         note="Check the queue page for missing or slow consumers, and add more if needed.",
         measure="time_lag",
         **{"above": 1800, "for": "5m", "clear": 600},
     ),
     _build_template(
-        "Consumers have been falling behind for 15 minutes.",
         name="Backlog grows",
         note="Check the queue page to see whether consumers are too few, slow or not acknowledging messages.",
         measure="consumer_state",
@@ -79,7 +76,6 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"above": 5, "for": "2m", "clear": 1},
     ),
     _build_template(
-        "Consumers have a large number of unacked messages.",
         name="Many unacknowledged messages",
         note="Check that the consumers acknowledge messages, and set a prefetch limit.",
         measure="unacked",
@@ -181,7 +177,6 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"below": 1, "for": "1m"},
     ),
     _build_template(
-        "Clients are constantly connecting and disconnecting, which wastes broker resources.",
         name="Connection churn",
         note="Find the client that keeps reconnecting, and change it to reuse its connection.",
         measure="connection_open_rate",
@@ -236,8 +231,7 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"above": 0, "for": "1m"},
     ),
     _build_template(
-        "A queue is receiving far fewer messages than usual for this time of week. This rule requires one week of "
-        "history.",
+        "Requires one week of history.",
         name="Publishers went silent",
         note="Check that the publishers are running, and that the queue is still bound to its exchange.",
         measure="publish_rate",
@@ -245,7 +239,7 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"below": 0.1, "for": "10m", "clear": 0.5},
     ),
     _build_template(
-        "Consumer lag is far higher than usual for this time of week. This rule requires one week of history.",
+        "Requires one week of history.",
         name="Consumer lag above usual",
         note="Check the queue page for missing or slow consumers.",
         measure="time_lag",
@@ -253,14 +247,12 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"above": 10, "for": "2m", "clear": 2},
     ),
     _build_template(
-        "More than half of a queue's deliveries are redeliveries.",
         name="High redelivery ratio",
         note="Check the consumer logs for messages that are requeued. Dead-letter them after a few attempts.",
         measure="redeliver_ratio",
         **{"above": 0.5, "for": "10m", "clear": 0.25},
     ),
     _build_template(
-        "Consumers are failing to process a large share of a queue's messages.",
         name="High failure ratio",
         note="Check the consumer logs and recent deploys. Replay the dead letters after fixing the cause.",
         measure="failure_ratio",

@@ -34,7 +34,7 @@ _TABS: Final = {
     "access_vhosts": {"add_vhost": "Add vhost", "set_vhost_limits": "Set vhost limits", "delete_vhost": "Delete vhost"},
 }
 TITLES: Final = {operation: title for titles in _TABS.values() for operation, title in titles.items()}
-_EXPRESSION: Final = "Regular expression. Leave blank to deny this permission."
+_EXPRESSION: Final = "Regular expression. Leave blank to deny."
 _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
 _MANY_VHOSTS: Final = ("vhosts", "vhost_pattern")
@@ -51,7 +51,7 @@ class AccessEditForm(Form):
     user = Name("User", attrs={"list": "access-users"})
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
     exchange = Name("Exchange", "Enter the name of a topic exchange.", example="amq.topic")
-    only = Choice("Permissions to change", "Permissions that you don’t select stay unchanged.")
+    only = Choice("Permissions to change")
     configure = Name("Configure", _EXPRESSION)
     write = Name("Write", _EXPRESSION)
     read = Name("Read", _EXPRESSION)

@@ -73,7 +73,6 @@ class BacktestSummary:
     chart: RuleChart | None
     known_ms: float
     period_ms: int
-    took: str
     others: tuple[AlternativeThreshold, ...]
 
     @property
@@ -122,7 +121,7 @@ def compute_backtest_summary(
 def _run_and_summarize_backtest(
     rule: Rule, brokers: Sequence[Broker], span: str, zone: dt.tzinfo, now_ms: int
 ) -> BacktestSummary:
-    began, worked = time.perf_counter(), time.thread_time()
+    worked = time.thread_time()
     compiled = compile_rule(rule)
     matching = [broker for broker in brokers if compiled.scope.matches_broker(broker.name)]
     _, period_words, days = SPANS[span]
@@ -134,7 +133,7 @@ def _run_and_summarize_backtest(
     backtests = [
         (broker, run_backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories
     ]
-    took_s, worked_s = time.perf_counter() - began, time.thread_time() - worked
+    worked_s = time.thread_time() - worked
     periods = [
         period for broker, episodes in backtests for period in _merge_overlapping_alerts(broker, episodes, now_ms)
     ]
@@ -156,7 +155,6 @@ def _run_and_summarize_backtest(
         chart=chart,
         known_ms=known_ms,
         period_ms=now_ms - start_ms,
-        took=formats.format_elapsed_time(took_s),
         others=_backtest_other_thresholds(compiled, directories, start_ms, now_ms, periods)
         if worked_s < _QUICK_S
         else (),
