@@ -62,6 +62,9 @@ class PollState(models.Model):
     pace = models.BinaryField(default=b"")
     # The reason why each unavailable metric is unknown: JSON {metric: reason}.
     unknown = models.JSONField(default=dict)
+    # The depths of the running poll and their timestamp. See brokers.series.early_depths.
+    early_depths = models.BinaryField(null=True)
+    early_depths_ms = models.BigIntegerField(null=True)
 
 
 class BrokerEvent(models.Model):

@@ -207,7 +207,7 @@ def _update_state_and_release_claim(poll: PollContext, **fields: object) -> None
         claim=poll.token,
         claimed_until_ms__gt=clock.now_ms(),
     )
-    if not claimed.update(claim="", claimed_until_ms=0, **fields):
+    if not claimed.update(claim="", claimed_until_ms=0, early_depths=None, early_depths_ms=None, **fields):
         raise ClaimLostError
 
 

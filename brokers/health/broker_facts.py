@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import ClassVar, TypeVar
 
 from brokers.collect.fetching.capability_cache import (
     CachedCapabilities,
@@ -20,6 +20,7 @@ from brokers.periodic.parts import PartRun
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import UnreachableAddress, get_unreachable_status
+from brokers.series.early_depths import merge_early_depths
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 
 STATE_PART = "Broker state"
@@ -29,6 +30,9 @@ SNAPSHOT_PART = "Latest metrics"
 @dataclass(frozen=True, slots=True)
 class BrokerFacts:
     """A broker's current state, regardless of who is asking."""
+
+    # Whether `snapshot` includes the depths of a poll that hasn't finished.
+    includes_early_depths: ClassVar[bool] = False
 
     id: int
     name: str
@@ -144,6 +148,8 @@ def _add_snapshot(bare: F, broker: Broker, now_ms: int) -> F:
     snapshot = get_latest_snapshot(broker.id)
     if snapshot is None:
         return bare
+    if bare.includes_early_depths and (poll := getattr(broker, "poll_state", None)):
+        snapshot = merge_early_depths(snapshot, poll.early_depths_ms, poll.early_depths)
     summary = summarize_snapshot(snapshot)
     capabilities = _decode_capabilities(broker)
     return replace(

@@ -52,7 +52,7 @@ class LatestMetrics:
     slots: NDArray[np.uint32]
     objects: list[KnownObject]
     columns: dict[str, NDArray[np.float64]]
-    # For values carried forward from an earlier snapshot, the time when they were read (Unix milliseconds).
+    # For metrics that are not read in every poll, the time when they were read (Unix milliseconds).
     read_ms: dict[str, int] = field(default_factory=dict)
 
     def get_metric_values(self, name: str) -> NDArray[np.float64]:
@@ -434,7 +434,12 @@ def _build_latest_metrics(directory: ObjectIndex, kind: Kind, newest: Snapshot, 
     columns = {
         name: (table.column(name) if all_named else table.column(name)[rows]) for name in list_stored_metric_names(kind)
     }
-    read_ms: dict[str, int] = {}
+    # A fresh value has its read time too. Otherwise, the next poll would resend every live cell only to add that time.
+    read_ms = {
+        name: newest.at_ms
+        for name in (*SELDOM, *RATES)
+        if (source := RATES.get(name, name)) in table.columns and f"{kind}.{source}" in cache.every_ms
+    }
     for name in SELDOM & columns.keys() - table.columns.keys():
         reading = cache.readings.get((kind, name))
         if reading and newest.complete and newest.at_ms <= reading.until_ms:

@@ -16,12 +16,6 @@ from brokers.series.models import Block, Snapshot, Span
 _SNAPSHOTS, _SPANS, _BLOCKS = (table._meta.db_table for table in (Snapshot, Span, Block))  # noqa: SLF001 # public, by name
 
 
-def fetch_highest_snapshot_id() -> int:
-    """Return the highest snapshot ID of all brokers, or 0."""
-    [(highest,)] = _iter_query_rows(f"SELECT MAX(id) FROM {_SNAPSHOTS}", [])  # noqa: S608
-    return highest or 0
-
-
 def fetch_snapshot_rows(broker_id: int, start_ms: int, end_ms: int) -> list[tuple[Any, ...]]:
     """Return (id, at_ms, stored_ms, cadence_ms, complete) for the snapshots in an inclusive time range.
 

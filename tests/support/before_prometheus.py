@@ -28,6 +28,9 @@ class PrometheusProxy(ThreadingHTTPServer):
         self.delay_s = 0.0
         # The metric families to delay. Empty means all.
         self.slow_families: tuple[str, ...] = ()
+        # Clear this event to hold those families until it is set again.
+        self.released = threading.Event()
+        self.released.set()
         self.asked: list[str] = []
         self.headers_seen: list[dict[str, str]] = []
         self.scheme = "https" if tls else "http"
@@ -55,6 +58,7 @@ class _Handler(BaseHTTPRequestHandler):
         families = self.server.slow_families
         if "/detailed" in self.path and (not families or any(family in self.path for family in families)):
             time.sleep(self.server.delay_s)
+            self.server.released.wait(30)
         sent = {name: value for name, value in self.headers.items() if name.lower() not in {*_HOP, "authorization"}}
         try:
             with urllib.request.urlopen(

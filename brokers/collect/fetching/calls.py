@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from brokers import clock
 from brokers.collect.responses.costs import RequestCost
@@ -61,40 +61,42 @@ class FetchJob(Generic[T]):
             wake.notify_all()
 
 
-def run_fetch_jobs(
-    jobs: list[FetchJob[T]],
-    deadlines_s: tuple[float, float],
-    takes_longer: Callable[[], None],
-    enough: Callable[[], bool],
-) -> None:
-    """Run jobs concurrently until all finish, `enough()` returns True, or time runs out.
+class RunningJobs:
+    """Starts jobs concurrently. Every wait ends as soon as `enough()` returns True.
 
-    `deadlines_s` is a soft and a hard timeout, in seconds. The `takes_longer` callback is called at the soft timeout,
-    and waiting stops at the hard timeout.
-
-    If a job raises BrokerError, the error is stored on the job. Any other exception is re-raised.
+    Deadlines are in seconds from the start.
     """
-    wake = threading.Condition()
-    began = clock.monotonic()
-    for job in jobs:
-        threading.Thread(target=job.run, args=(wake,), name=f"ask {job.what} {job.node}", daemon=True).start()
-    if not _wait_for_jobs(jobs, wake, began + deadlines_s[0], enough):
-        takes_longer()
-        _wait_for_jobs(jobs, wake, began + deadlines_s[1], enough)
-    for job in jobs:
-        if job.done.is_set() and job.fault is not None:
-            raise job.fault
 
+    def __init__(self, jobs: Collection[FetchJob[Any]], enough: Callable[[], bool]) -> None:
+        self._jobs = jobs
+        self._enough = enough
+        self._wake = threading.Condition()
+        self._began = clock.monotonic()
+        for job in jobs:
+            threading.Thread(target=job.run, args=(self._wake,), name=f"ask {job.what} {job.node}", daemon=True).start()
 
-def _wait_for_jobs(jobs: list[FetchJob[T]], wake: threading.Condition, ends: float, enough: Callable[[], bool]) -> bool:
-    """Wait until all jobs finish or `enough` returns true. Return False if the deadline `ends` passes first."""
-    with wake:
-        while not all(job.done.is_set() for job in jobs) and not enough():
-            left = ends - clock.monotonic()
-            if left <= 0:
-                return False
-            wake.wait(left)
-    return True
+    @property
+    def elapsed_s(self) -> float:
+        return clock.monotonic() - self._began
+
+    def wait(self, deadline_s: float, only: Collection[FetchJob[Any]] | None = None) -> bool:
+        """Wait for all jobs, or for those in `only`. Return False if the deadline passes first.
+
+        If a job raises BrokerError, the error is stored on the job. Any other exception is re-raised.
+        """
+        jobs = self._jobs if only is None else only
+
+        def is_finished() -> bool:
+            return all(job.done.is_set() for job in jobs) or self._enough()
+
+        with self._wake:
+            while not is_finished() and (left_s := deadline_s - self.elapsed_s) > 0:
+                self._wake.wait(left_s)
+            in_time = is_finished()
+        for job in jobs:
+            if job.done.is_set() and job.fault is not None:
+                raise job.fault
+        return in_time
 
 
 def build_timeout_error(what: str, where: str, deadline_s: float) -> BrokerError:

@@ -28,11 +28,11 @@ def is_recheck_due(cached: CachedCapabilities, before: PolledBroker | None, scra
     if not cached.cluster_id or not scrape.exposed or not scrape.nodes or cached.verified_ms == now_ms:
         return False
     return not 0 <= now_ms - cached.verified_ms < _RECHECK_MS or (
-        before is not None and _has_start_time_changed(before, scrape.nodes, scrape.at_ms)
+        before is not None and has_start_time_changed(before, scrape.nodes, scrape.at_ms)
     )
 
 
-def _has_start_time_changed(before: PolledBroker, nodes: Iterable[NodeReport], at_ms: int) -> bool:
+def has_start_time_changed(before: PolledBroker, nodes: Iterable[NodeReport], at_ms: int) -> bool:
     return any(
         abs(at_ms - node.uptime_s * 1000 - started_ms) > _UPTIME_AGE_MS
         for node in nodes

@@ -10,7 +10,8 @@ from typing import Any
 
 from brokers import clock
 from brokers.collect.claims import POLL_DEADLINE_S
-from brokers.collect.fetching.calls import FetchJob, build_timeout_error, run_fetch_jobs
+from brokers.collect.fetching.calls import FetchJob, RunningJobs, build_timeout_error
+from brokers.collect.fetching.depths_first import DepthsFirst
 from brokers.collect.pacing.plan import PollPlan
 from brokers.collect.pacing.poll_schedule import Tier
 from brokers.collect.pacing.reasons import EXCHANGES, NODES, OVERVIEW, QUEUES, VHOSTS
@@ -46,6 +47,7 @@ def scrape_broker(
     chosen: PollPlan,
     due: Collection[Tier] | None = None,
     takes_longer: Callable[[], None] = lambda: None,
+    depths_first: DepthsFirst | None = None,
 ) -> Scrape:
     """Fetch the metric groups listed in `due` from the broker, or all groups if `due` is None.
 
@@ -77,12 +79,12 @@ def scrape_broker(
     later += [(job, tuple(_list_low_priority_metric_groups(chosen, now))) for job in behind.values()]
     jobs: list[FetchJob[Any]] = [*api_jobs.values(), *nodes.values(), *counting.values(), *behind.values()]
     of_nodes = [*nodes.values(), *(job for job, _ in later)]
-    run_fetch_jobs(
-        jobs,
-        (POLL_DEADLINE_S, SLOW_DEADLINE_S),
-        takes_longer,
-        lambda: _is_waiting_only_for_stopped_nodes(api_jobs, of_nodes),
-    )
+    started = RunningJobs(jobs, lambda: _is_waiting_only_for_stopped_nodes(api_jobs, of_nodes))
+    if depths_first and nodes and NODES in api_jobs:
+        depths_first.wait_and_publish(started, api_jobs[NODES], nodes, counting.values())
+    if not started.wait(POLL_DEADLINE_S):
+        takes_longer()
+        started.wait(SLOW_DEADLINE_S)
     measures = tuple(measure for job in jobs for measure in job.measures) + _build_stats_for_timed_out_requests(
         api_jobs, nodes, later
     )

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
 
 from brokers.collect.claims import POLL_SPAN_MS
 from brokers.collect.fetching import failover, prometheus_recheck, same_cluster
 from brokers.collect.fetching.capabilities import LONGEST_S, CapabilityCheck, get_or_detect_capabilities
+from brokers.collect.fetching.depths_first import DepthsFirst
 from brokers.collect.fetching.scrape import SLOW_DEADLINE_S, scrape_broker
 from brokers.collect.pacing import reasons
 from brokers.collect.pacing.last_readings import find_due_metric_groups
@@ -18,6 +20,7 @@ from brokers.collect.poll_context import PollContext
 from brokers.collect.responses.types import Scrape
 from brokers.collect.snapshot.events import decode_polled_broker
 from brokers.collect.snapshot.labels import get_label_cache
+from brokers.collect.steps.early_depths import choose_patience_s, publish_early_depths
 from brokers.rabbitmq import prometheus_verification
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import BrokerClients
@@ -101,11 +104,17 @@ def _rediscover_and_fetch(poll: PollContext) -> PollResponses:
 def _plan_and_fetch(poll: PollContext) -> PollResponses:
     clients = clients_of(poll.broker)
     check = _get_or_detect_capabilities(poll, clients)
-    get_label_cache(poll.broker.id).directory.refresh()
+    labels = get_label_cache(poll.broker.id)
+    labels.directory.refresh()
+    labels.escaped = check.capabilities.escapes_labels
     chosen = _plan_requests(poll, check, packed=not clients.local)
     # A slow response can outlast the poll interval. Wait for it and skip the polls in between.
     answers = scrape_broker(
-        clients, chosen, poll.due, lambda: poll.renew_claim(int(SLOW_DEADLINE_S * 1000) + 5000 - POLL_SPAN_MS)
+        clients,
+        chosen,
+        poll.due,
+        lambda: poll.renew_claim(int(SLOW_DEADLINE_S * 1000) + 5000 - POLL_SPAN_MS),
+        DepthsFirst(partial(publish_early_depths, poll, chosen), choose_patience_s(poll, chosen)),
     )
     poll.calls += answers.measures
     poll.cpu_elsewhere_s += answers.cpu_s

@@ -86,7 +86,6 @@ def _add_probe_metrics(broker_id: int, snapshot: Snapshot) -> Snapshot:
 
 def _register_new_objects(poll: PollContext, labels: LabelCache, answers: Scrape) -> None:
     """Assign an ID to each object that is seen for the first time."""
-    labels.escaped = poll.check.capabilities.escapes_labels if poll.check else True
     fresh = find_new_object_names(answers, labels)
     for kind, names in fresh.items():
         if names:

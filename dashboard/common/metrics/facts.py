@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from typing import ClassVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -34,6 +35,8 @@ class VisibleBrokerState(BrokerFacts):
     For a user who can see only some vhosts, the totals cover just those vhosts, and nodes and error messages are
     omitted.
     """
+
+    includes_early_depths: ClassVar[bool] = True
 
     sees_all_vhosts: bool = True
     vhost_slots: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))

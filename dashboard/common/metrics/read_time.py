@@ -11,10 +11,10 @@ from dashboard.core.cells import Cell
 
 
 def get_metric_last_read_time_ms(snapshot: LatestSnapshot | None, kind: Kind, name: str) -> int | None:
-    """Return when a metric that was skipped by the latest poll was last read, in Unix milliseconds.
+    """Return when a metric that some polls skip was last read, in Unix milliseconds.
 
-    For a metric that is calculated from others, return the oldest of their read times. Return None if the metric is up
-    to date or the time is unknown.
+    For a metric that is calculated from others, return the oldest of their read times. Return None if every poll
+    reads the metric or the time is unknown.
     """
     if snapshot is None:
         return None

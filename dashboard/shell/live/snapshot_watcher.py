@@ -1,10 +1,10 @@
 """Polls the database for changes and notifies the open WebSockets, so no channel layer is needed.
 
 While any socket is open, one task per web process checks four times a second for new snapshots, events, poll results
-and permission changes. While a poll is running, the task also checks for its snapshot every 25 ms.
+and permission changes. While a poll is running, the task also checks for its results every 25 ms.
 
-Each check also recomputes the status of every broker, because a broker that is down produces no new snapshot that would
-trigger an update.
+Once a second, the task also recomputes the status of every broker, because a broker that is down produces no new
+snapshot that would trigger an update.
 """
 
 from __future__ import annotations
@@ -18,18 +18,12 @@ from typing import Protocol
 from weakref import WeakKeyDictionary
 
 from django.db import Error as DatabaseError
-from django.db.models import Count, Max
 
 from brokers import by_broker, clock
-from brokers.alerts.models import Change
-from brokers.collect.models import BrokerEvent
 from brokers.collect.state import build_poll_status_inputs, determine_broker_state
-from brokers.jobs.models import LIVE, Job
-from brokers.registry.models import Broker, ObjectRevision
-from brokers.series.models import Snapshot
-from brokers.series.sql import fetch_highest_snapshot_id
-from dashboard.accounts.rights import get_rights_epoch
-from dashboard.dashboards.models import Dashboard
+from brokers.registry.models import Broker
+from dashboard.shell.live import change_queries
+from dashboard.shell.live.change_queries import PollProgress
 from dashboard.shell.live.threads import run_in_thread
 
 logger = logging.getLogger(__name__)
@@ -37,6 +31,7 @@ logger = logging.getLogger(__name__)
 INTERVAL_S = 0.25
 KEEPALIVE_INTERVAL_S = 10.0
 _POLLING_INTERVAL_S = 0.025
+_STATUS_INTERVAL_MS = 1_000
 # Check less often while the database is unavailable.
 _FAILED_INTERVAL_S = 2.0
 # Recheck IDs below the highest one seen, because transactions can commit out of ID order.
@@ -48,6 +43,7 @@ _LARGE = (
     *("sealed", "ca_pem", "client_cert_pem"),
     *("poll_state__capabilities", "poll_state__base_parts", "poll_state__facts", "poll_state__unknown"),
     *("poll_state__measures", "poll_state__definitions_measures", "poll_state__definitions_error"),
+    *("poll_state__publishers", "poll_state__stream_readers", "poll_state__early_depths"),
 )
 
 
@@ -59,8 +55,10 @@ class DatabaseState:
     """
 
     snapshots: Mapping[int, int] = field(default_factory=dict)  # broker → highest snapshot id seen
-    highest: int = 0
-    brokers: Mapping[int, Hashable] = field(default_factory=dict)  # broker → state fingerprint
+    progress: PollProgress = field(default_factory=PollProgress)
+    brokers: Mapping[int, Hashable] = field(default_factory=dict)  # broker → version
+    statuses: Mapping[int, Hashable] = field(default_factory=dict)  # broker → displayed status
+    statuses_ms: int = 0
     event: int = 0
     epoch: int = 0
     jobs: Hashable = ()  # unfinished jobs and their progress
@@ -72,55 +70,45 @@ class DatabaseState:
 def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
     """Read the IDs and versions that reveal whether anything in the database has changed.
 
-    This takes eight cheap queries, regardless of the number of brokers.
+    The number of queries doesn't depend on the number of brokers.
     """
-    since = before.highest or Snapshot.objects.aggregate(highest=Max("id"))["highest"] or 0
-    newer = Snapshot.objects.filter(id__gt=since - _LOOK_BACK).order_by().values_list("broker_id")
-    newest_by_broker = dict(newer.annotate(newest=Max("id")))
+    progress = change_queries.fetch_poll_progress()
+    since = before.progress.highest_snapshot_id or progress.highest_snapshot_id
     snapshots = dict(before.snapshots)
-    for broker_id, newest in newest_by_broker.items():
+    for broker_id, newest in change_queries.fetch_snapshot_ids(since - _LOOK_BACK).items():
         snapshots[broker_id] = max(newest, snapshots.get(broker_id, 0))
-    revisions = dict(ObjectRevision.objects.values_list("broker_id", "value"))
-    rows = list(Broker.objects.select_related("poll_state").defer(*_LARGE))
-    brokers = {broker.id: _compute_broker_fingerprint(broker, revisions.get(broker.id, 0), now_ms) for broker in rows}
+    brokers = change_queries.fetch_broker_versions()
+    versions = change_queries.fetch_versions()
+    keeps_statuses = brokers == before.brokers and 0 <= now_ms - before.statuses_ms < _STATUS_INTERVAL_MS
     return DatabaseState(
         snapshots=snapshots,
-        highest=max(since, *newest_by_broker.values()) if newest_by_broker else since,
+        progress=progress,
         brokers=brokers,
-        event=BrokerEvent.objects.aggregate(newest=Max("id"))["newest"] or 0,
-        epoch=get_rights_epoch(),
-        # A running job renews its lease whenever it saves its progress.
-        jobs=tuple(
-            Job.objects.filter(state__in=LIVE).order_by("id").values_list("id", "state", "asked", "claimed_until_ms")
-        ),
-        alert_change=Change.objects.aggregate(newest=Max("id"))["newest"] or 0,
-        dashboards=tuple(Dashboard.objects.aggregate(Max("changed_at"), Count("id")).values()),
-        is_poll_running=any(_is_poll_running(broker, now_ms) for broker in rows),
+        statuses=before.statuses if keeps_statuses else _compute_broker_statuses(now_ms),
+        statuses_ms=before.statuses_ms if keeps_statuses else now_ms,
+        event=versions.event,
+        epoch=versions.rights_epoch,
+        jobs=change_queries.fetch_job_progress(),
+        alert_change=versions.alert_change,
+        dashboards=(versions.dashboard_count, versions.dashboard_changed_at),
+        is_poll_running=change_queries.is_any_poll_running(now_ms),
     )
 
 
-def _is_poll_running(broker: Broker, now_ms: int) -> bool:
-    poll = getattr(broker, "poll_state", None)
-    return poll is not None and not poll.failures and poll.claimed_until_ms > now_ms
+def _compute_broker_statuses(now_ms: int) -> dict[int, Hashable]:
+    brokers = Broker.objects.select_related("poll_state").defer(*_LARGE)
+    return {broker.id: determine_broker_state(build_poll_status_inputs(broker), now_ms) for broker in brokers}
 
 
-async def wait_for_snapshot(highest: int, seconds: float) -> None:
-    """Wait until a snapshot with an ID above `highest` is stored, at most for `seconds`."""
+async def wait_for_poll_result(before: PollProgress, seconds: float) -> None:
+    """Wait until a poll stores its snapshot or its early depths, at most for `seconds`."""
     # The full check that follows reports database errors.
     with suppress(DatabaseError, TimeoutError):
         async with asyncio.timeout(seconds):
             while True:
                 await asyncio.sleep(_POLLING_INTERVAL_S)
-                if await run_in_thread(fetch_highest_snapshot_id) > highest:
+                if await run_in_thread(change_queries.fetch_poll_progress) != before:
                     return
-
-
-def _compute_broker_fingerprint(broker: Broker, revision: int, now_ms: int) -> Hashable:
-    """Return a value that changes whenever the broker's displayed status changes."""
-    poll = getattr(broker, "poll_state", None)
-    polled = (poll.last_tick_ms, poll.failures, poll.definitions_ms, poll.cadence_ms) if poll is not None else None
-    state = determine_broker_state(build_poll_status_inputs(broker), now_ms)
-    return broker.name, broker.revision, broker.paused, revision, polled, state
 
 
 def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozenset[int] | None:
@@ -133,7 +121,9 @@ def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozens
     changed = frozenset(
         broker_id
         for broker_id, standing in after.brokers.items()
-        if standing != before.brokers[broker_id] or after.snapshots.get(broker_id) != before.snapshots.get(broker_id)
+        if standing != before.brokers[broker_id]
+        or after.snapshots.get(broker_id) != before.snapshots.get(broker_id)
+        or after.statuses.get(broker_id) != before.statuses.get(broker_id)
     )
     if after.alert_change != before.alert_change:
         changed |= {ALERTS}
@@ -195,8 +185,8 @@ class SnapshotWatcher:
                     listener.on_keepalive()
             pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (clock.monotonic() - began))
             # Right after a snapshot, wait the full interval, so that many brokers don't cause more updates.
-            if before and last and last.is_poll_running and last.highest == before.highest and not self._failed:
-                await wait_for_snapshot(last.highest, pause)
+            if before and last and last.is_poll_running and last.progress == before.progress and not self._failed:
+                await wait_for_poll_result(last.progress, pause)
             else:
                 await asyncio.sleep(pause)
 

@@ -23,7 +23,7 @@ from dashboard.shell.live.snapshot_watcher import (
     SnapshotWatcher,
     find_changed_brokers,
     read_database_state,
-    wait_for_snapshot,
+    wait_for_poll_result,
 )
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
@@ -38,9 +38,9 @@ def make_queue_tables(ready: float) -> dict[Kind, list[object]]:
 def test_query_count_is_independent_of_broker_count(django_assert_num_queries: DjangoAssertNumQueries) -> None:
     for _ in range(4):
         append_snapshot(make_broker(), make_queue_tables(1))  # type: ignore[arg-type]
-    with django_assert_num_queries(9):
+    with django_assert_num_queries(7):
         first = read_database_state(DatabaseState(), NOW_MS)
-    with django_assert_num_queries(8):
+    with django_assert_num_queries(6):
         second = read_database_state(first, NOW_MS)
     assert find_changed_brokers(first, second) == frozenset()
 
@@ -53,7 +53,7 @@ def test_watcher_reports_the_broker_that_has_a_new_snapshot() -> None:
     append_snapshot(two, make_queue_tables(1))  # type: ignore[arg-type]
     second = read_database_state(first, NOW_MS)
     assert find_changed_brokers(first, second) == frozenset({two.pk})
-    assert second.highest > first.highest
+    assert second.progress.highest_snapshot_id > first.progress.highest_snapshot_id
 
 
 @pytest.mark.django_db
@@ -140,7 +140,8 @@ def test_snapshot_committed_out_of_order_is_not_missed() -> None:
     everything = read_database_state(DatabaseState(), NOW_MS)
     before = DatabaseState(
         snapshots={two.pk: everything.snapshots[two.pk]},
-        highest=everything.highest,
+        progress=everything.progress,
+        statuses=everything.statuses,
         brokers=everything.brokers,
         event=everything.event,
         epoch=everything.epoch,
@@ -232,8 +233,8 @@ async def test_running_poll_is_watched_until_its_snapshot_is_stored() -> None:
     await PollState.objects.aupdate(claimed_until_ms=NOW_MS + 1)
     polling = await sync_to_async(read_database_state)(idle, NOW_MS)
     assert (idle.is_poll_running, polling.is_poll_running) == (False, True)
-    waiting = asyncio.create_task(wait_for_snapshot(polling.highest, 600))
-    await wait_for_snapshot(polling.highest, 0.1)
+    waiting = asyncio.create_task(wait_for_poll_result(polling.progress, 600))
+    await wait_for_poll_result(polling.progress, 0.1)
     assert not waiting.done()
     await sync_to_async(append_snapshot)(broker, make_queue_tables(2))
     await asyncio.wait_for(waiting, 20)
