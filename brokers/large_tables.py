@@ -7,7 +7,7 @@ from itertools import dropwhile
 from typing import Any, TypeVar
 
 from django.db import connection
-from django.db.models import Func, Model, Q, QuerySet
+from django.db.models import BooleanField, Func, Model, Q, QuerySet
 from django.db.models.expressions import RawSQL
 from django.db.models.lookups import In
 
@@ -25,6 +25,16 @@ class Unindexed(Func):
 
     def as_sqlite(self, compiler: Any, connection: Any, **extra_context: Any) -> Any:
         return self.as_sql(compiler, connection, template="+%(expressions)s", **extra_context)
+
+
+class ContainsBytes(Func):
+    """Whether a binary column contains a value. Django's `contains` lookup supports only text."""
+
+    template = "pg_catalog.position(%(expressions)s) > 0"
+    output_field = BooleanField()
+
+    def as_sqlite(self, compiler: Any, connection: Any, **extra_context: Any) -> Any:
+        return self.as_sql(compiler, connection, template="INSTR(%(expressions)s) > 0", **extra_context)
 
 
 def match_unindexed(field: str, *values: object) -> Q:

@@ -8,7 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
+from django.db.models import Value
 
+from brokers.large_tables import ContainsBytes
 from brokers.registry.models import Broker, BrokerObject
 from brokers.usage.evidence import PERIOD_MS
 from brokers.usage.models import Observation
@@ -34,6 +36,10 @@ class QueueFacts:
     exchange_users: Mapping[tuple[str, str], Set[str]] = field(default_factory=dict)
     vhosts_with_publishers: Set[str] = frozenset()
 
+    def get_queue_inputs(self, vhost: str) -> object:
+        """Return every fact that the findings about a vhost's queues depend on, for comparison."""
+        return self.management_user, self.owners.get(vhost), self.recent_owners.get(vhost), self.non_durable.get(vhost)
+
     def find_owners(self, vhost: str, queue: str) -> frozenset[str]:
         """Return a queue's observed owners. An idle owner loses the queue only to an owner that is still active."""
         owners = self.owners[vhost].find_owners(queue) if vhost in self.owners else frozenset()
@@ -45,7 +51,8 @@ class QueueFacts:
 def load_queue_facts(broker: Broker, now_ms: int) -> QueueFacts:
     """Read the facts from the database. Exclusive queues are omitted, because other connections can't use them."""
     non_durable = defaultdict[str, list[str]](list)
-    rows = BrokerObject.objects.filter(broker=broker, kind="queue", gone_ms=None)
+    may_be_non_durable = ContainsBytes("detail", Value(b'"durable":false'))
+    rows = BrokerObject.objects.filter(may_be_non_durable, broker=broker, kind="queue", gone_ms=None)
     for vhost, name, stored in rows.values_list("vhost", "name", "detail").iterator():
         flags = msgspec.json.decode(bytes(stored), type=_QueueFlags)
         if flags.durable is False and not flags.exclusive:

@@ -32,10 +32,13 @@ class QueueAudit:
         for row in access.rows.values():
             self._rows[row.vhost].append(row)
         self._durable = {vhost: self._build_name_set(access.queues.get(vhost, ())) for vhost in self._rows}
+        # Each vhost's last findings, and the facts that they are based on.
+        self._last: dict[str, tuple[object, list[AccessFinding]]] = {}
 
     def reuse_matches(self, other: QueueAudit) -> None:
         """Share the cached matches of an audit of the same queues."""
         self._durable |= other._durable
+        self._last.clear()
 
     def match_durable_queues(self) -> None:
         """Do the slow part of `list_findings` in advance. This needs no database."""
@@ -47,12 +50,18 @@ class QueueAudit:
         """Return the findings about others' queues and exchanges, also for users with full permissions."""
         findings = list(iter_exchange_findings(self._access, facts))
         administrators = {name for name, user in self._access.users.items() if "administrator" in user.tag_list}
-        for vhost, rows in self._rows.items():
-            queues = self._durable[vhost], self._build_name_set(facts.non_durable.get(vhost, ()))
-            owners = {name: facts.find_owners(vhost, name) for part in queues for name in part.names}
-            audited = [row for row in rows if row.user != facts.management_user]
-            findings += _VhostAudit(vhost, audited, queues, owners, self._access.engine).iter_findings(administrators)
+        for vhost in self._rows:
+            inputs, last = facts.get_queue_inputs(vhost), self._last.get(vhost)
+            if last is None or last[0] != inputs:
+                last = self._last[vhost] = inputs, self._audit_vhost(vhost, facts, administrators)
+            findings += last[1]
         return findings
+
+    def _audit_vhost(self, vhost: str, facts: QueueFacts, administrators: Set[str]) -> list[AccessFinding]:
+        audited = [row for row in self._rows[vhost] if row.user != facts.management_user]
+        queues = self._durable[vhost], self._build_name_set(facts.non_durable.get(vhost, ()))
+        owners = {name: facts.find_owners(vhost, name) for part in queues for name in part.names}
+        return list(_VhostAudit(vhost, audited, queues, owners, self._access.engine).iter_findings(administrators))
 
     def _build_name_set(self, queues: Iterable[str]) -> NameSet:
         return NameSet((name for name in queues if not is_own_queue(name)), self._access.engine)

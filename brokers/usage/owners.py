@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from typing import Final
 
 from brokers.libraries.client_names import list_name_prefixes, remove_pod_suffix
@@ -26,12 +27,16 @@ _CREATING: Final = (UsageOperation.DECLARE, UsageOperation.BIND_TO)
 _OPERATIONS: Final = (UsageOperation.CONSUME, UsageOperation.GET, *_CREATING)
 
 
+@dataclass(init=False)
 class QueueOwners:
     """The owners of one vhost's queues, from (user, operation, queue name or family regex) observations."""
 
+    _by_name: dict[tuple[str, str], set[str]]
+    _by_form: dict[tuple[str, str], set[str]]
+
     def __init__(self, observations: Iterable[tuple[str, str, str]] = ()) -> None:
-        self._by_name: dict[tuple[str, str], set[str]] = {}
-        self._by_form: dict[tuple[str, str], set[str]] = {}
+        self._by_name = {}
+        self._by_form = {}
         for user, operation, name in observations:
             self._by_name.setdefault((operation, name), set()).add(user)
             self._by_form.setdefault((operation, _normalize(name)), set()).add(user)

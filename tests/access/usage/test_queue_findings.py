@@ -63,6 +63,17 @@ def test_full_permissions_are_reported_once(observed, pattern):
     assert (finding.code, finding.severity) == ("everything", "warning")
 
 
+def test_cached_findings_follow_new_owners_and_new_queues(observed):
+    index = build_index(observed, OWN, "^(invoices|orders|scratch)$")
+    (first,) = findings_of(index)
+    assert findings_of(index)[0] is first
+    observe(observed, ActivityKey("billing", "shop", "consume", "queue", "orders"))
+    observe(observed, ActivityKey("store", "shop", "consume", "queue", "scratch"))
+    assert findings_of(index) == []
+    append_snapshot(observed, {Kind.QUEUE: [snapshot_queue("shop", "scratch", detail=QueueDetail(durable=False))]})
+    assert findings_of(index)[0].says.endswith("of another application in shop: scratch.")
+
+
 def test_finding_outlives_its_usage_data(observed):
     arguments = observed, OWN, "^(invoices|orders)$"
     Observation.objects.update(last_ms=clock.now_ms() - 200 * clock.DAY_MS)
