@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 import numpy as np
@@ -108,28 +108,26 @@ class TemplateSuggestion:
     why: str
     fires: ConditionText
     severity: Severity
-    preview: RulePreview
+    rule: Rule
     duplicates_health_check: bool
 
     @property
     def group_heading(self) -> str:
         """The heading that the template is listed under."""
-        return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(self.preview.kind, "Brokers and vhosts")
+        return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(Kind(self.rule.kind), "Brokers and vhosts")
 
 
-def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[TemplateSuggestion]:
-    """Return the rule templates that are not in use yet, each with a preview.
+def suggest_rule_templates() -> list[TemplateSuggestion]:
+    """Return the rule templates that are not in use yet.
 
     A template is in use if a rule has the same name.
     """
-    used, brokers = set(Rule.objects.values_list("name", flat=True)), list(brokers)
+    used = set(Rule.objects.values_list("name", flat=True))
     unused = []
-    scopes: ScopeCache = {}
     for number, template in enumerate(NUMBERED_TEMPLATES):
         document = template.document
         if template in TEMPLATES and document.name not in used:
             rule = document_to_rule(document)
-            outlook = preview_rule(rule, brokers, now_ms, scopes)
             fires = format_rule_condition(rule)
             unused.append(
                 TemplateSuggestion(
@@ -138,8 +136,15 @@ def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[Templ
                     template.why,
                     fires,
                     document.severity,
-                    outlook,
+                    rule,
                     template.duplicates_health_check,
                 )
             )
     return sorted(unused, key=lambda offer: offer.group_heading, reverse=True)
+
+
+def preview_rule_templates(
+    offers: Iterable[TemplateSuggestion], brokers: Collection[Broker], now_ms: int
+) -> list[tuple[TemplateSuggestion, RulePreview]]:
+    scopes: ScopeCache = {}
+    return [(offer, preview_rule(offer.rule, brokers, now_ms, scopes)) for offer in offers]

@@ -18,7 +18,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404, may_create_rules
 from dashboard.alerts.actions import rules as acting
 from dashboard.alerts.queries.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
-from dashboard.alerts.queries.rule_preview import suggest_rule_templates
+from dashboard.alerts.queries.rule_preview import preview_rule_templates, suggest_rule_templates
 from dashboard.common.scope import parse_scope_from_url
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.responses import sanitize_local_path
@@ -32,7 +32,7 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     vhost = replace_nul_characters(parse_scope_from_url(request).vhost)
     rules = list_rules_in_scope(access, broker, vhost)
-    offers = suggest_rule_templates(access.brokers.values(), now_ms) if sees_all else []
+    offers = suggest_rule_templates() if sees_all else []
     context = {
         "rules": build_rule_rows(rules, now_ms, broker_id, vhost),
         "editable": {rule.pk for rule in rules if access.may_edit(rule)},
@@ -44,6 +44,17 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
         "may_change": rights.is_global_admin,
     }
     return render(request, "alerts/rules.html", context)
+
+
+@require_safe
+def render_template_previews(request: HttpRequest) -> HttpResponse:
+    """Render what one list of built-in rules currently matches. This checks every queue, so it loads after the page."""
+    rights = get_request_rights(request)
+    require_role(rights, Role.VIEWER)
+    health_checks = request.GET.get("health_checks") == "yes"
+    offers = [offer for offer in suggest_rule_templates() if offer.duplicates_health_check == health_checks]
+    previews = preview_rule_templates(offers, RuleAccess.from_rights(rights).brokers.values(), clock.now_ms())
+    return render(request, "alerts/offer_previews.html", {"previews": previews})
 
 
 @require_POST
@@ -76,4 +87,5 @@ urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/alerts/rules", rules_page, name="broker_alert_rules"),
     path("alerts/rules/<id:rule_id>/switch", toggle_rule, name="alert_rule_switch"),
     path("alerts/templates", enable_built_in_rules, name="alert_templates"),
+    path("alerts/templates/previews", render_template_previews, name="alert_template_previews"),
 ]

@@ -117,8 +117,9 @@ def test_rules_can_be_created_from_templates(shop, admin):
         snapshot_queue("birch", "stock", ready=5, unacked=0, time_lag=4000),
     ]
     append_snapshot(shop, {Kind.QUEUE: late}, at_ms=now_ms())
-    said = get_page_text(admin.get("/alerts/rules"))
-    assert re.search(r"too long Warning .*?Currently matches 2 queues: capture \(2 h [^)]+\), stock", said)
+    assert 'id="t-2-now"' in admin.get("/alerts/rules").text
+    preview = admin.get("/alerts/templates/previews").text.partition('id="t-2-now"')[2].partition("</div>")[0]
+    assert re.search(r"Currently matches 2 queues: capture \(2\sh\s[^)]+\), stock", preview)
     admin.post("/alerts/templates", {"template": ["2", "99"]})
     assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
     assert "queues" in get_page_text(admin.get("/alerts/rules"))
