@@ -20,7 +20,7 @@ import requests
 
 from benchmarks.baseline import add_against_argument
 from benchmarks.side_by_side import run_side_by_side
-from tests.support.dashboard_server import sign_in
+from tests.support.dashboard_server import DashboardServer, sign_in
 
 PAUSE_S = 12
 _LINK = re.compile(r'<a\s[^>]*?href="([^"#]+)')
@@ -65,23 +65,38 @@ class Version:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--queues", type=int, default=10_000)
-    parser.add_argument("--rounds", type=int, default=8)
+    add_page_arguments(parser, "measure only these pages and the home page")
     add_against_argument(parser)
+
+
+def add_page_arguments(parser: argparse.ArgumentParser, pages_help: str) -> None:
+    parser.add_argument("--pages", nargs="+", default=[], metavar="PATH", help=pages_help)
+    parser.add_argument("--rounds", type=int, default=8, help="requests for each page")
+    parser.add_argument("--pause", type=float, default=PAUSE_S, help="seconds between rounds")
 
 
 def run(options: argparse.Namespace) -> None:
     with run_side_by_side(options.queues, options.against) as (_, servers):
-        _print_report(*_measure_pages([Version(server.url, sign_in(server)) for server in servers], options.rounds))
+        report_first_bytes(servers, options)
 
 
-def _measure_pages(versions: list[Version], rounds: int) -> list[Version]:
+def report_first_bytes(servers: list[DashboardServer], options: argparse.Namespace) -> None:
+    _print_report(*_measure_pages([Version(server.url, sign_in(server)) for server in servers], options))
+
+
+def _measure_pages(versions: list[Version], options: argparse.Namespace) -> list[Version]:
     ours = versions[0]
     for version in versions:
-        version.crawl()
+        if options.pages:
+            # A round's first page loads the new snapshot. That is the home page, as in a crawl.
+            for path in dict.fromkeys(("/", *options.pages)):
+                version.fetch(path)
+        else:
+            version.crawl()
     for path in versions[-1].took.keys() - ours.took.keys():
         ours.fetch(path)
-    for number in range(rounds):
-        time.sleep(PAUSE_S)
+    for number in range(options.rounds):
+        time.sleep(options.pause)
         for path in list(ours.took):
             # Alternate which version goes first.
             for version in versions[:: -1 if number % 2 else 1]:

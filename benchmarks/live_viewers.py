@@ -32,6 +32,7 @@ from websockets.exceptions import WebSocketException
 from benchmarks import cpu
 from benchmarks.apart import working_folder
 from benchmarks.baseline import add_against_argument, list_checkouts
+from benchmarks.first_bytes import add_page_arguments, report_first_bytes
 from benchmarks.load import fetch_queue_names
 from benchmarks.side_by_side import run_side_by_side
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
@@ -100,6 +101,7 @@ class Measurement:
     updates: int
     missed: int
     dropped: int
+    highest_by_poll_s: list[float]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -111,6 +113,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--queues", type=int, default=10_000)
     parser.add_argument("--minutes", type=float, default=2, help="for each number of viewers")
     parser.add_argument("--warm-up", type=float, default=3, help="minutes of polling before the first viewer")
+    add_page_arguments(parser, "afterward, run first_bytes for these pages on the same real broker")
 
 
 def run(options: argparse.Namespace) -> None:
@@ -152,6 +155,10 @@ def _start_on_real_broker(options: argparse.Namespace) -> Versions:
             _change_polling(server, "resume")
             yield f"{label}, RabbitMQ {broker.version}", server, queues
             _change_polling(server, "pause")
+        if options.pages:
+            for server in servers:
+                _change_polling(server, "resume")
+            report_first_bytes(servers, options)
 
 
 def _change_polling(server: DashboardServer, action: str) -> None:
@@ -176,6 +183,7 @@ def _benchmark_version(
             f"p99 {result.p99_s:.2f} s; web process: {result.web_share:.0%} of a core; "
             f"updates: {result.updates:,} received, {result.missed:,} missed; dropped viewers: {result.dropped}"
         )
+        print("  highest age of each poll:", *(f"{age_s:.2f}" for age_s in result.highest_by_poll_s))
         _report_memory(server, "afterward")
         results.append(result)
     return results
@@ -239,4 +247,5 @@ async def measure_updates(viewers: list[Viewer], url: str, cookie: str, web_pid:
     lowest_s, median_s, p99_s = np.percentile(ages_s or [np.inf], [0, 50, 99])
     missed = len(ages_s) - len(updates)
     dropped = sum(viewer.is_dropped or not viewer.is_subscribed for viewer in viewers)
-    return Measurement(lowest_s, median_s, p99_s, share, len(updates), missed, dropped)
+    highest_s = [max(one.compute_age_ms(at_ms, stopped_ms) for one in viewers) / 1000 for at_ms in sorted(snapshots)]
+    return Measurement(lowest_s, median_s, p99_s, share, len(updates), missed, dropped, highest_s)

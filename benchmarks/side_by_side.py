@@ -11,7 +11,7 @@ from typing import Any
 from benchmarks import cpu
 from benchmarks.apart import working_folder
 from benchmarks.baseline import list_checkouts
-from benchmarks.load import Traffic, fetch_queue_names, many_queues
+from benchmarks.load import Traffic, declare_queues, fetch_queue_names, fill_queues
 from benchmarks.polling_calls import read_poll_stats
 from benchmarks.simulated_brokers import wait_for_brokers
 from tests.support.brokers import TestBroker
@@ -29,7 +29,8 @@ def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBro
         node = OwnBroker(folder / "rabbitmq")
         stack.callback(node.kill)
         broker = node.start()
-        vhosts = stack.enter_context(many_queues(broker, queues))
+        vhosts = declare_queues(broker, queues)
+        fill_queues(broker, vhosts, queues)
         stack.enter_context(Traffic(broker, vhosts[0], fetch_queue_names(broker, vhosts[0], 40)))
         servers, urls = [], (f"{broker.management_url}#bench",)
         for number, root in enumerate(checkouts.values()):
