@@ -27,7 +27,7 @@ function waitUntilIdle() {
 }
 
 /** Draw a chart and remove it again, before the browser can paint it. */
-function drawSample() {
+async function drawSample() {
   const times = Array.from({ length: SAMPLE_POINTS }, (_, index) => index * 5000);
   const traces = ["solid", "hatched"].map((area) => ({ metric: "sample", name: area, token: "--x-0", area }));
   const chart = {
@@ -39,7 +39,7 @@ function drawSample() {
   };
   const { data, layout } = figureOf(chart, { width: 300, height: 200 });
   const element = document.body.appendChild(document.createElement("div"));
-  globalThis.Plotly.react(element, data, layout, CONFIG);
+  await globalThis.Plotly.react(element, data, layout, CONFIG);
   globalThis.Plotly.purge(element);
   element.remove();
 }
