@@ -115,7 +115,9 @@ class DashboardPage:
         """A hash of everything except the points. If it changes, open pages are rendered again."""
         panels = [one.content_hash for one in self.panels]
         header = self.dashboard.name, self.dashboard.shared, self.may_edit, self.hidden_count
-        return hash_static_content(header, panels, self.stale.shape)
+        # Beside a fixed range, numbers and problems are labeled as current.
+        has_now_labels = not self.window.is_rolling and len(self.charts) < len(self.panels)
+        return hash_static_content(header, panels, has_now_labels, self.stale.shape)
 
     def build_charts(self, zone: str) -> Charts:
         # Panels share most markers, so the page holds each only once.

@@ -169,3 +169,14 @@ def test_png_export_labels_each_axis_with_its_unit(show: Show) -> None:
     assert url.startswith("data:image/png")
     titles = page.evaluate("[image.layout.yaxis.title.text, image.layout.yaxis2.title.text]")
     assert titles == ["messages", "messages/s"]
+
+
+def test_flags_name_alerts_and_deploys_first(show: Show) -> None:
+    events = [(56, "note", "replay", "Replay"), (56.1, "incident", "alert", "Alert"), (20, "note", "book", "Note")]
+    events += [(20.1, "note", "deploy", "Deploy"), (22, "note", "book", "Note")]
+    marks = [
+        {"at": START + second * 1000, "kind": kind, "icon": icon, "label": label, "summary": "x", "says": label}
+        for second, kind, icon, label in events
+    ]
+    page = show(StandaloneChart(build_card("a").figure, "a", ChartPoints(TIMES, VALUES), START, TIMES[-1], marks))
+    expect(page.locator(".plot-mark > :last-child:visible")).to_have_text(["Deploy: x · Note", "Alert: x · Replay"])

@@ -140,7 +140,10 @@ def test_series_can_be_added_compared_and_removed(
     page: Page, server: DashboardServer, vhost: str, channel: Any
 ) -> None:
     open_chart(page, server, vhost, build_series_param("ready", vhost, "orders"), ("range", "5m"))
-    page.locator("#add-form [name=measure]").select_option("unacked")
+    page.get_by_role("combobox", name="Metric").click()
+    expect(page.get_by_role("listbox").get_by_role("option")).to_have_count(8)
+    page.keyboard.type("unack")
+    page.keyboard.press("Enter")
     page.locator("#add-form [name=q]").fill(HOSTILE[:6])
     # Wait until the earlier results are replaced.
     expect(page.locator("#picked a", has_not_text="=cmd")).to_have_count(0)
@@ -196,7 +199,8 @@ def test_editing_a_chart_keeps_the_zoom(page: Page, server: DashboardServer, vho
         query = parse_qs(urlsplit(page.url).query)
         return {name: query.get(name) for name in window} == window
 
-    page.locator("#add-form [name=measure]").select_option("unacked")
+    page.get_by_role("combobox", name="Metric").click()
+    page.get_by_role("option", name="Unacked").click()
     page.locator("#add-form [name=q]").press_sequentially("orders")
     page.locator("#picked a[href*='measure=unacked&q=orders']").first.click()
     page.wait_for_url("**unacked**")

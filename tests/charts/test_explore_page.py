@@ -381,7 +381,7 @@ def test_charts_page_starts_empty(viewer: Client) -> None:
     assert "Empty chart" in shown
     assert "Rates and backlog on shop" in shown
     assert format_series("publish_rate", "broker", broker).replace(":", "%3A") in shown
-    assert "plotly" not in shown
+    assert "data-chart=" not in shown
     nobody = fetch_page(signed_in(make_user("n")))
     assert "have access to any brokers" in nobody
     assert "Add series" not in nobody

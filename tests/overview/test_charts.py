@@ -25,7 +25,7 @@ from tests.support.pages import signed_in
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 
 
-def make_polled_broker(name: str, end_ms: int, *, scale: int = 1) -> Broker:
+def make_polled_broker(name: str, end_ms: int, *, scale: int = 1, returned: int = 0) -> Broker:
     """Create a broker with two vhosts. Each gets 10 messages/s, of which 5 are confirmed."""
     broker = make_broker(name)
     queues = [
@@ -35,7 +35,7 @@ def make_polled_broker(name: str, end_ms: int, *, scale: int = 1) -> Broker:
         snapshot_queue("b", "mail", ready=7 * scale, time_lag=90, consumers=1),
     ]
     for seconds in range(0, 31, 5):
-        counters = {"published": 10 * seconds, "confirmed": 5 * seconds}
+        counters = {"published": 10 * seconds, "confirmed": 5 * seconds, "returned": returned * seconds, "dropped": 0}
         vhosts = [SnapshotObject("", vhost, counters, VhostDetail()) for vhost in "ab"]
         whole = {counter: 2 * value for counter, value in counters.items()}
         at_ms = end_ms - 30_000 + 1_000 * seconds
@@ -59,11 +59,20 @@ def test_totals_and_rankings_exclude_dead_letters_and_streams() -> None:
     at_ms = now_ms()
     make_polled_broker("eu", at_ms), make_polled_broker("us", at_ms, scale=2)
     view = build_overview_view(make_user(None, Role.VIEWER), at_ms)
-    assert [view.cells[f"page.{key}"].text for key in ("depth", "lag", "confirms")] == ["321", "1 min 30 s", "50%"]
+    assert [view.cells[f"page.{key}"].text for key in ("depth", "lag", "confirms")] == [
+        "321",
+        "1 min 30 s",
+        "All routed",
+    ]
     assert view.cells["page.depth.q0.name"].text == "orders · a · us"
     assert view.cells["page.depth.note"].text == "Top 3 of 4 queues"
     assert get_last_points(view, "depth") == {"q0": 200, "q1": 100, "q2": 14}
-    assert get_last_points(view, "confirms") == {"publish_rate": 40, "confirm_rate": 20}
+    assert get_last_points(view, "confirms") == {
+        "publish_rate": 40,
+        "confirm_rate": 20,
+        "return_rate": 0,
+        "drop_rate": 0,
+    }
 
 
 def test_filtering_by_vhost_matches_what_a_restricted_user_sees() -> None:
@@ -75,7 +84,12 @@ def test_filtering_by_vhost_matches_what_a_restricted_user_sees() -> None:
         build_overview_view(limited, at_ms),
     ):
         assert (view.cells["page.depth"].text, get_last_points(view, "depth")) == ("7", {"q0": 7})
-        assert get_last_points(view, "confirms") == {"publish_rate": 10, "confirm_rate": 5}
+        assert get_last_points(view, "confirms") == {
+            "publish_rate": 10,
+            "confirm_rate": 5,
+            "return_rate": 0,
+            "drop_rate": 0,
+        }
     charts = signed_in(limited).get(f"/brokers/{broker.pk}/points?vhost=a").json()["charts"]
     assert not any(values for chart in charts.values() for values in chart["values"].values())
 
@@ -129,3 +143,11 @@ def test_unknown_nacks_do_not_hide_those_of_another_broker(known: int, expected:
             append_snapshot(broker, {}, whole=whole, at_ms=at_ms - 15_000 + number * 5_000)
     values = build_overview_view(make_user(None, Role.VIEWER), at_ms).charts["confirms"].values
     assert values["nack_rate"][-1] == values["nack_rate:latest"][-1] == expected
+
+
+def test_confirm_headline_leads_with_failures() -> None:
+    at_ms = now_ms()
+    make_polled_broker("eu", at_ms, returned=6)
+    cells = build_overview_view(make_user(None, Role.VIEWER), at_ms).cells
+    texts = [cells[f"page.confirms{part}"].text for part in ("", ".detail", ".failures")]
+    assert texts == ["12.0/s failing", "20.0/s published", "12.0/s returned"]

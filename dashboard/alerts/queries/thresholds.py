@@ -24,6 +24,7 @@ _FIRST: dict[Kind, tuple[str, ...]] = {
         "unacked",
         "growth",
         "failure_ratio",
+        "consumers",
         "drain_time_recent",
         "losing_messages",
         "down",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -50,6 +50,7 @@ class _Reading:
 def build_number_tile(rights: Rights, brokers: Sequence[VisibleBrokerState], address: ChartUrl, key: str) -> NumberTile:
     """Read the numbers for one viewer. Pass a saved chart through `restrict_chart_url` first."""
     rows, cells, broker_ids = [], {}, set[int]()
+    late = {broker.id for broker in brokers if broker.is_polling_behind}
     for position, (part, metric) in enumerate(zip(address.parts, address.metrics, strict=True)):
         limits, label = address.limits.select_for(metric), [metric.word]
         if isinstance(part, ChartSeries):
@@ -57,6 +58,8 @@ def build_number_tile(rights: Rights, brokers: Sequence[VisibleBrokerState], add
         else:
             reading = _read_list(rights, brokers, part, lowest=part.lowest or limits.below)
             label += [part.vhost or "", part.selection.summarize(f"{part.kind}s")]
+        if not reading.missing and not math.isnan(reading.value) and late.intersection(reading.broker_ids):
+            reading = replace(reading, missing=["Data is late"])
         cell_key = f"{key}.{position}"
         rows.append((" · ".join(filter(None, label)), cell_key))
         cells[cell_key] = _build_value_cell(reading, metric, limits)

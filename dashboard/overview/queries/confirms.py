@@ -47,7 +47,7 @@ def list_confirm_targets(all_facts: Sequence[VisibleBrokerState]) -> list[ChartT
 
 
 def build_confirm_chart_url(all_facts: Sequence[VisibleBrokerState], broker_id: int | None, vhost: str) -> ChartUrl:
-    """Return the chart for the Charts page. That page has no sums, so several brokers or vhosts become lists."""
+    """Return the chart for the Charts page. It can't hold six sums, so several brokers or vhosts become lists."""
     metrics = list_confirm_metrics(all_facts)
     if len(all_facts) == 1 and ((facts := all_facts[0]).sees_all_vhosts or len(facts.vhosts) == 1):
         name = "" if facts.sees_all_vhosts else facts.vhosts[0].name

@@ -210,7 +210,7 @@ def test_dashboards_follow_renames_and_survive_removals(shop, limited, operator)
 def test_built_in_dashboards_can_be_duplicated_but_not_changed(limited, operator):
     team = Team.objects.create(name="Payments", queues=[{"name": "*"}])
     assert f"/dashboards/team-{team.pk}" in operator.get(f"/settings/teams/{team.pk}").text
-    for key, count in ((f"team-{team.pk}", 6), ("cluster-health", 12)):
+    for key, count in ((f"team-{team.pk}", 11), ("cluster-health", 20)):
         url = f"/dashboards/{key}"
         assert "secret" in operator.get(url).text
         text = signed_in(limited).get(url).text
@@ -275,7 +275,8 @@ def test_team_is_hidden_until_a_limited_user_joins_it(limited):
 def test_disk_panel_shows_the_nodes_with_the_least_space(operator):
     nodes = [SnapshotObject("", f"n{number}", {"disk_free": 12 - number}, NodeDetail()) for number in range(12)]
     append_snapshot(make_broker("big", pk=2), {Kind.NODE: nodes})
-    chart = operator.get("/dashboards/cluster-health").context["page"].panels[1].chart
+    panels = operator.get("/dashboards/cluster-health").context["page"].panels
+    chart = next(panel.chart for panel in panels if panel.id == "disk_free")
     assert [one.source.name for one in chart.series] == [f"n{number}" for number in range(11, 1, -1)]
 
 
