@@ -17,7 +17,6 @@ from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
 
-NO_CHANNEL = "No channel is enabled, so nobody is notified."
 _ON_DEMAND = frozenset(task.label for task in schedule.TASKS if task.is_due or task.brokers or not task.interval_s)
 
 
@@ -109,7 +108,7 @@ def _summarize_tasks(status: SystemStatus) -> StatusLine:
 
 def _summarize_channels(status: SystemStatus) -> StatusLine:
     if not status.channels:
-        return StatusLine("Channels", "notice", NO_CHANNEL)
+        return StatusLine("Channels", "notice", "No channel is enabled, so nobody is notified.")
     lines = [describe_channel(status, channel) for channel in status.channels]
     return _summarize_lines("Channels", lines, "No channel is failing.")
 
