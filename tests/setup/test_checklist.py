@@ -28,6 +28,7 @@ def is_done(key):
 
 
 def test_overview_links_to_setup_until_every_item_is_done_or_skipped(admin):
+    make_broker()
     page = Page.open(admin, "/").follow("Finish setup")
     assert "6 of 6 left" in page.text
     record_backup_success(WARREN_DATA)

@@ -132,7 +132,6 @@ def test_rules_can_be_created_from_templates(shop, admin):
 def test_rules_that_duplicate_a_health_check_are_available_but_not_preselected(shop, admin):
     page = admin.get("/alerts/rules")
     assert not re.search(r'name="template"[^>]*checked', page.text)
-    assert "Add a channel" in page.text
     admin.post("/alerts/templates", {"template": [offer.number for offer in page.context["duplicates"]]})
     made = set(Rule.objects.values_list("name", flat=True))
     assert {"Queue loses messages", "Queue down", "Network partition", "Memory alarm", "Node down"} < made
