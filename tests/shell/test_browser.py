@@ -157,7 +157,7 @@ def test_app_can_be_navigated_by_keyboard(signed_in: Callable[..., Page], server
     expect(keys).to_be_hidden()
     page.keyboard.press("g")
     page.keyboard.press("s")
-    page.wait_for_url(server.url + "/settings/brokers")
+    page.wait_for_url(server.url + "/settings/setup")
 
     field, options = page.get_by_role("combobox", name="Search or run"), page.locator("#palette [role=option]")
     page.keyboard.press("/")
@@ -225,7 +225,7 @@ def test_broker_switcher_and_menu_work_on_a_phone(signed_in: Callable[..., Page]
     page.wait_for_url(server.url + "/brokers/1")
     page.get_by_role("button", name="More", exact=True).click()
     page.locator("#more").get_by_role("link", name="Settings").click()
-    page.wait_for_url(server.url + "/settings/brokers")
+    page.wait_for_url(server.url + "/settings/setup")
     page.get_by_role("button", name="More", exact=True).click()
     page.locator("#more").get_by_role("button", name="Sign out").click()
     page.wait_for_url("**/account/sign-in**")

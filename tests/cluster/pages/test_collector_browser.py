@@ -1,4 +1,4 @@
-"""The collector page at phone width shows the polling cost and keeps endpoint names readable."""
+"""Settings › Brokers at phone width shows the polling cost and keeps endpoint names readable."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ def test_collector_page_works_on_a_phone(page: Page, shop_dashboard: DashboardSe
     page.goto(f"{shop_dashboard.url}/settings/brokers")
     cost = page.locator("[data-live$='.poll.cost']:visible")
     expect(cost).to_contain_text("of a broker CPU", timeout=SLOW_MS)
+    page.locator("summary", has_text="Requests in the last poll").click()
     call = page.locator("code.q", has_text="/metrics/detailed").first
     expect(call).to_be_visible(timeout=SLOW_MS)
     box = call.bounding_box()

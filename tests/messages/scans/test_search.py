@@ -196,6 +196,7 @@ def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admi
     for start in (build_queue_url(here, vhost), f"/brokers/{here.pk}/archive?vhost={vhost}&name=dead"):
         group = Page.open(admin, start).follow("AuthError")
         assert "Variants 2" in group.text
+        assert group.text.count("Group by") == 1
         urls += [f"{group.address}&by={field}" for field in ("", "error", "body.pin", "header.x-exception-message")]
         urls += [group.links["Delete 4…"], group.links["Export 4…"] + "&download=1"]
     for url in urls:
