@@ -14,8 +14,8 @@ from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.text import formats
 from dashboard.alerts.queries.thresholds import format_axis_label, get_metric_label, round_threshold
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
-from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.plots.standalone import StandaloneChart, Threshold
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Threshold, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.core.cells import ChartPoints
 
 _TICKS = 5

@@ -5,19 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+import msgspec
 from django.utils import timezone
 
 from brokers.series.rates import LATE_POLL_MS
-from dashboard.charts.plots.figures import ChartDefinition
+from dashboard.charts.plots.figures import ChartDefinition, Threshold
 from dashboard.core.cells import ChartPoints
-
-
-@dataclass(frozen=True, slots=True)
-class Threshold:
-    """A labeled horizontal line."""
-
-    value: float
-    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,14 +35,14 @@ class StandaloneChart:
     @property
     def chart_config(self) -> dict[str, object]:
         """The chart's configuration for charts.js, as JSON data."""
+        thresholds = (self.threshold,) if self.threshold else ()
         return {
-            "figure": self.figure.serialize(),
+            "figure": msgspec.structs.replace(self.figure, thresholds=thresholds).serialize(),
             "points": {"times": self.points.times, "values": self.points.values},
             "period": {"start": self.start_ms, "end": max(self.end_ms, self.start_ms + 1000)},
             "zone": timezone.get_current_timezone_name(),
             "gap": 0 if self.elapsed else LATE_POLL_MS,
             "marks": self.marks,
-            "threshold": self.threshold and {"value": self.threshold.value, "text": self.threshold.text},
             "bounds": self.bounds,
             "elapsed": self.elapsed,
         }

@@ -27,8 +27,8 @@ from brokers.text import formats
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.explore_url import build_explore_url
-from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.plots.standalone import StandaloneChart, Threshold
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Threshold, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.core.cells import ChartPoints

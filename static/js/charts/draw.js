@@ -1,13 +1,14 @@
-// Draws a chart: the lines with plotly.js, the min/max bands below them, and the threshold above them.
+// Draws a chart: the lines with plotly.js, the min/max bands below them, and the thresholds above them.
 
 import { paintBands } from "./bands.js";
 import { figureOf } from "./figure.js";
+import { drawThresholds } from "./thresholds.js";
 import { findExtremes, getColumn, listShownTraces } from "./values.js";
 
 export const CONFIG = { displayModeBar: false, doubleClick: false, showTips: false, responsive: false };
 
 export function drawChart(chart) {
-  const { element, area, threshold } = chart;
+  const { element, area } = chart;
   const { data, layout, plot } = figureOf(chart, { width: element.clientWidth, height: element.clientHeight });
   chart.plot = plot;
   globalThis.Plotly.react(element, data, layout, CONFIG);
@@ -15,12 +16,7 @@ export function drawChart(chart) {
   area.style.inset = `${plot.top}px ${plot.right}px ${plot.bottom}px ${plot.left}px`;
   const message = explainEmptyPlot(chart);
   Object.assign(area.querySelector(".plot-empty"), { textContent: message, hidden: !message });
-  const line = area.querySelector(".plot-threshold");
-  line.hidden = !threshold;
-  if (!threshold) return;
-  const { start, end } = plot.axes[0];
-  line.style.top = `${(100 * (end - threshold.value)) / (end - start)}%`;
-  line.firstElementChild.textContent = threshold.text;
+  drawThresholds(chart);
 }
 
 function explainEmptyPlot(chart) {

@@ -57,7 +57,7 @@ function computeAxes(chart, intervals) {
 }
 
 function computeAxis(chart, right, intervals, exact = false) {
-  const { figure, bounds, threshold } = chart;
+  const { figure, bounds } = chart;
   const [kind, floor] = right ? [figure.right, figure.right_floor] : [figure.axis, figure.floor];
   if (bounds) return { ...axisFor(kind, bounds[1], 0, bounds[0], intervals), start: bounds[0], end: bounds[1] };
   const columns = listShownTraces(chart)
@@ -67,8 +67,8 @@ function computeAxis(chart, right, intervals, exact = false) {
       ...["low", "high", "then", "usual-high"].map((part) => getColumn(chart, trace, part)),
     ]);
   const { low = 0, high = 0 } = findExtremes(chart, columns);
-  const level = threshold?.value ?? 0;
-  return axisFor(kind, Math.max(high, level, 0), floor, Math.min(low, level, 0), intervals, exact);
+  const levels = right ? [] : (figure.thresholds ?? []).map(({ value }) => value);
+  return axisFor(kind, Math.max(high, ...levels, 0), floor, Math.min(low, ...levels, 0), intervals, exact);
 }
 
 const AXIS = { type: "linear", tickmode: "array", ticklabeloverflow: "allow", ticks: "", automargin: false };

@@ -19,6 +19,7 @@ export async function renderChartImage(chart, title) {
     height: HEIGHT + legendHeight,
     paper_bgcolor: getColor("--c-surface"),
     title: { text: escapeHtml(title), x: 0.02, xanchor: "left", font: { size: 13 } },
+    shapes: chart.figure.thresholds.map(buildThresholdShape),
     showlegend: true,
     legend: { x: 0, y: -0.07, yanchor: "top", font: { size: 12 } },
     xaxis: { ...layout.xaxis, ticklabelstandoff: 4 },
@@ -28,4 +29,11 @@ export async function renderChartImage(chart, title) {
   };
   const options = { format: "png", width: WIDTH, height: image.height, scale: 2 };
   return globalThis.Plotly.toImage({ data, layout: image }, options);
+}
+
+function buildThresholdShape({ value, text, tone }) {
+  const color = getColor(`--c-${tone}`);
+  const line = { color, width: 1, dash: "dash" };
+  const label = { text: escapeHtml(text), textposition: "start", font: { color } };
+  return { type: "line", xref: "paper", x0: 0, x1: 1, y0: value, y1: value, line, label };
 }

@@ -113,7 +113,7 @@ function describeGap(chart, { at, end }) {
 }
 
 // Elements are reused, so that a redraw keeps the focus and an open tooltip.
-function resizeLayer(layer, count, create) {
+export function resizeLayer(layer, count, create) {
   while (layer.children.length > count) layer.lastElementChild.remove();
   while (layer.children.length < count) layer.append(create());
   return [...layer.children];

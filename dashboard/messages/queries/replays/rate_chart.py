@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
-from dashboard.charts.plots.standalone import StandaloneChart, Threshold
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Threshold, Trace
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.core.cells import ChartPoints
 
 _FIGURE = ChartDefinition("rate", "Rate", "messages/s", Axis.FLOW, (Trace("sent", "Sent", "--s-publish"),), floor=1)
