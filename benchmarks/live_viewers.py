@@ -42,6 +42,7 @@ from tests.support.dashboard_server import DashboardServer, sign_in, start_dashb
 _VIEWERS = {"real": 200, "simulated": 1_000}
 _SORTS = ("name", "-ready", "-unacked", "-total", "consumers", "-publish", "-deliver", "-ack", "vhost", "state")
 _SUBSCRIPTION = re.compile(r'data-topic="([^"]+)" data-params="([^"]*)"')
+_tokens: dict[str, str] = {}
 
 Subscriptions = list[tuple[str, dict[str, Any]]]
 Queues = list[tuple[str, str]]
@@ -162,7 +163,10 @@ def _start_on_real_broker(options: argparse.Namespace) -> Versions:
 
 
 def _change_polling(server: DashboardServer, action: str) -> None:
-    server.api(server.token()).post(f"{server.url}/api/v1/brokers/1/{action}", timeout=60).raise_for_status()
+    # Creating a token starts a process, which takes seconds.
+    if server.url not in _tokens:
+        _tokens[server.url] = server.token()
+    server.api(_tokens[server.url]).post(f"{server.url}/api/v1/brokers/1/{action}", timeout=60).raise_for_status()
 
 
 def _benchmark_version(

@@ -29,7 +29,7 @@ class CurrentMetrics:
     Each of these fields is keyed by metric name:
     - `now` holds the value, or NaN if it is unknown.
     - `why` explains why the value is unknown.
-    - `read_ms` holds the time at which the value was measured, if that was before the latest poll.
+    - `read_ms` holds the time at which the value was measured, if some polls skip the metric.
     """
 
     now: Mapping[str, float]
@@ -38,7 +38,7 @@ class CurrentMetrics:
     no_figures: str = ""
 
     def add_measurement_time_to_tooltip(self, metric: str, cell: Cell) -> Cell:
-        """Add the time of measurement to a metric's tooltip if the value is older than the latest poll."""
+        """Add the time of measurement to a metric's tooltip if some polls skip the metric."""
         return add_read_time_to_tooltip(cell, self.read_ms[metric])
 
 
