@@ -145,15 +145,18 @@ def test_pages_have_the_same_styles_as_after_a_full_load(tab):
 
 
 @pytest.mark.slow
-def test_back_restores_typed_input(tab):
+def test_back_restores_an_edited_form(tab):
     open_section(tab, "Settings")
     tab.locator(".tabs").get_by_role("link", name="Brokers").click()
     tab.locator('#main a[href$="/settings/brokers/1"]').first.click()
-    tab.locator("#main [name=name]").fill("half typed")
+    # Browsers never restore a field that disables autocomplete.
+    checkbox = tab.locator("#main [type=checkbox]:visible").first
+    wanted = not checkbox.is_checked()
+    checkbox.set_checked(wanted)
     open_section(tab, "Queues")
     expect(tab.locator("h1")).to_contain_text("Queues")
     tab.go_back()
-    expect(tab.locator("#main [name=name]")).to_have_value("half typed")
+    expect(checkbox).to_be_checked(checked=wanted)
 
 
 @pytest.mark.slow

@@ -151,15 +151,17 @@ def test_page_stacks_all_charts_and_subscribes_to_them() -> None:
     assert "Based on " in page
 
 
-def test_chart_points_are_loaded_separately() -> None:
+def test_only_the_first_chart_has_its_points_in_the_page() -> None:
     broker = polled()
     # Make the history a day old, because ranges are clipped to the stored history.
     Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 86_400_000)
     client = signed_in(make_user("a", Role.VIEWER))
-    assert extract_chart_data(read_html(client.get(address(broker, range="24h"))), "waiting")["points"] is None
+    page = read_html(client.get(address(broker, range="24h")))
+    assert extract_chart_data(page, "lag")["points"] is None
     told = client.get(address(broker, part="queue/points", range="24h", chart="depth")).json()
     assert told["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert list(told["charts"]) == ["waiting"]
+    assert extract_chart_data(page, "waiting")["points"] == told["charts"]["waiting"]
     assert len(client.get(address(broker, part="queue/points")).json()["charts"]) == 4
 
 

@@ -7,6 +7,8 @@ export function swapPage(page, position) {
   const { body } = document;
   const sidebarScroll = body.querySelector(".side")?.scrollTop;
   endPage();
+  // Removing a focused element would make the browser compute the old page's styles again.
+  document.activeElement?.blur();
   // These listen on other elements, such as the body, until htmx itself removes them.
   for (const element of body.querySelectorAll('[hx-trigger*="from:"]')) {
     window.htmx.swap(element, "", { swapStyle: "delete" });
@@ -15,7 +17,10 @@ export function swapPage(page, position) {
   for (const element of page.querySelectorAll("noscript")) element.remove();
   document.title = page.title;
   for (const { name, value } of page.body.attributes) body.setAttribute(name, value);
-  body.replaceChildren(...page.body.childNodes);
+  // The icons are the same on every page.
+  page.querySelector(".sprite").remove();
+  for (const node of [...body.childNodes]) if (!node.matches?.(".sprite")) node.remove();
+  body.append(...page.body.childNodes);
   if (sidebarScroll) body.querySelector(".side")?.scrollTo(0, sidebarScroll);
   position();
   startPage();
