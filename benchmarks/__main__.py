@@ -23,6 +23,7 @@ NAMES = (
     "alert_rules",
     "archive_pace",
     "chart_panels",
+    "click_to_chart",
     "definitions_import",
     "first_bytes",
     "gateway_pace",
