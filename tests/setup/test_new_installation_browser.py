@@ -59,7 +59,7 @@ def receive_alert_link(server, broker, receiver, name):
     return list_alerts()[0]["link"]
 
 
-def test_running_worker_uses_the_confirmed_url_unless_the_environment_has_one(page, start, production_broker, receiver):
+def test_running_worker_uses_the_confirmed_url_unless_the_environment_has_one(start, page, production_broker, receiver):
     server = start()
     pids = server.child_pids()
     sign_in_page(page, server)
@@ -83,7 +83,7 @@ def test_running_worker_uses_the_confirmed_url_unless_the_environment_has_one(pa
     assert link.startswith("https://environment.example.org/warren/brokers/1/problems/")
 
 
-def test_checklist_is_completed_with_its_own_buttons(page, start, production_broker, receiver, tmp_path):
+def test_checklist_is_completed_with_its_own_buttons(start, page, production_broker, receiver, tmp_path):
     server = start(WARREN_HEARTBEAT_URL=receiver.url)
     sign_in_page(page, server)
     page.get_by_role("link", name="Finish setup").click()
