@@ -27,7 +27,7 @@ def render_config(chart: StandaloneChart | None) -> Any:
 def test_replay_chart_shows_the_rate_limit() -> None:
     config = render_config(build_rate_chart([4, 5, 3], 1000, 5000, 5))
     assert config["points"] == {"times": [1000, 3000, 5000], "values": {"sent": [4, 5, 3]}}
-    assert config["threshold"] == {"value": 5, "text": "Limit 5/s"}
+    assert config["figure"]["thresholds"] == [{"value": 5, "text": "Limit 5/s", "tone": ""}]
 
 
 def test_failed_probes_leave_a_gap() -> None:
