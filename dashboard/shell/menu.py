@@ -123,8 +123,8 @@ SETTINGS = Section(
             parts=(
                 Part("Automatic scans", "scans"),
                 Part("Message storage", "storage"),
-                Part("Masking", "masking"),
                 Part("Decoding", "decoding"),
+                Part("Masking", "masking"),
             ),
         ),
         Page("Audit log", "audit", manual="audit.html"),

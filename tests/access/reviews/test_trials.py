@@ -188,7 +188,7 @@ def test_pages_run_an_audited_trial_and_warn_if_refusals_would_go_unnoticed(shop
     page = page.press("Start trial")
     assert "Warren notifies “chat”" in page.text
     shop.observe(shop.worker, "get", "queue", "exports")
-    assert "1 would be refused" in Page.open(client, f"{access}/trials").text
+    assert "1 would be refused" in Page.open(client, f"{access}/reviews").text
     CoveredPeriod.objects.filter(source="log").delete()
     page = page.press("Refresh plan").press("Allow").follow("Stop trial…").press("Stop trial")
     assert "^exports$|^orders$" in page.text

@@ -125,7 +125,7 @@ def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_released_call(shop):
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
     values = {"broker": shop.pk, "vhost": "eu", "queue": "a.dlq", "mode": "scan"}
     assert admin.post(f"{DIALOGS}/add", {**values, "scan_queues": "["}).status_code == 422
-    assert admin.post(f"{DIALOGS}/add?next=//other.invalid", values).url == PAGE
+    assert admin.post(f"{DIALOGS}/add?next=//other.invalid", values).url == f"{PAGE}#scans"
     api = make_api_client(make_user("leo", Role.ADMINISTRATOR))
     assert api.call("POST", RULES, {"broker_id": shop.pk, "vhost": "eu", "queue": "b.dlq"}).status_code == 201
     assert [row.queue for row in rule.collected.all()] == ["b.dlq"]
