@@ -1,7 +1,7 @@
 // The modal dialog that dialogs.js fills with another page's content.
 
 import { getPageSignal, onPage } from "./page.js";
-import { addSheets, loadScripts } from "./page_assets.js";
+import { addSheets, isOtherVersion, loadScripts } from "./page_assets.js";
 
 const FIELDS = "input:not([type=hidden], [type=checkbox], [type=radio], [readonly]), textarea:not([readonly])";
 
@@ -122,7 +122,7 @@ export async function showPage(page, url) {
   window.htmx.process(shown);
   shown.dispatchEvent(new CustomEvent("htmx:load", { bubbles: true, detail: { elt: shown } }));
   focusFirst();
-  await loadScripts(page);
+  if (!isOtherVersion(page)) await loadScripts(page);
 }
 
 /** Show an error above the dialog's fields, which keep their values. Without a dialog, open one named `title`. */

@@ -6,6 +6,7 @@ import { carryRange } from "./carried_range.js";
 import { getDialog, showError, showPage } from "./dialog_view.js";
 import { revisit, visit } from "./navigation/visit.js";
 import { getPageSignal, onPage } from "./page.js";
+import { isOtherVersion } from "./page_assets.js";
 
 const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
 
@@ -28,11 +29,16 @@ function isPage(url, other) {
 }
 
 /** Follow a redirect. If it has the same target as the dialog's Cancel link, stay on the current page instead. */
-function finish(url) {
+async function finish(url) {
   const cancel = [...(getDialog()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
   const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
-  if (stays) revisit();
-  else visit(carryRange(url.href));
+  const wasCanceled = await (stays ? revisit() : visit(carryRange(url.href)));
+  if (wasCanceled) reset();
+}
+
+function reset() {
+  setBusy(null);
+  getDialog()?.close();
 }
 
 async function refreshToken(body) {
@@ -63,6 +69,10 @@ async function handleResponse(response, title, isPost) {
     return false;
   }
   const page = await parse(response);
+  if (response.ok && !isPost && !getDialog() && isOtherVersion(page)) {
+    location.assign(response.url);
+    return true;
+  }
   const isForm = response.status < 500 && page.querySelector("#main .dialog--here, #main form[method=post]");
   if (page.getElementById("main") && (response.ok || response.status === 422 || isForm)) {
     await showPage(page, response.url);
@@ -126,7 +136,5 @@ document.addEventListener("submit", (event) => {
 onPage(() => setBusy(null));
 // The Back button can restore the page as it was left, in the middle of a request.
 addEventListener("pageshow", (event) => {
-  if (!event.persisted) return;
-  setBusy(null);
-  getDialog()?.close();
+  if (event.persisted) reset();
 });

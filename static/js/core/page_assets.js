@@ -16,12 +16,29 @@ function append(element) {
   return new Promise((resolve, reject) => Object.assign(element, { onload: resolve, onerror: reject }));
 }
 
+/** Return whether the page needs other versions of the modules that are running. File names include a hash. */
+export function isOtherVersion(page) {
+  const [ours, theirs] = [document, page].map((root) => root.querySelector('script[src*="/shell/main."]')?.src);
+  return ours !== theirs;
+}
+
+async function runScript(node) {
+  const script = Object.assign(copyElement(node), { async: false });
+  try {
+    await append(script);
+  } catch (error) {
+    // The next attempt adds it again.
+    script.remove();
+    throw error;
+  }
+}
+
 /** Run the page's modules, unless this tab already has. */
 export function loadScripts(page) {
   const present = new Set([...document.scripts].map(({ src }) => src));
   const needed = [...page.head.querySelectorAll("script[src]")];
   for (const node of needed) {
-    if (!present.has(node.src)) scripts.set(node.src, append(Object.assign(copyElement(node), { async: false })));
+    if (!present.has(node.src)) scripts.set(node.src, runScript(node));
   }
   return Promise.all(needed.map(({ src }) => scripts.get(src)));
 }

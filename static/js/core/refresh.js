@@ -1,5 +1,6 @@
 // Fetches the page again when its shape (the set of rows, notes and warnings) changes, and merges the differences.
 
+import { hasEditedForm } from "./edited_forms.js";
 import { morph } from "./morph.js";
 import { getPageSignal } from "./page.js";
 import { isInteracting } from "../common/rows.js";
@@ -13,6 +14,11 @@ const ERROR_DELAY_MS = 3000;
 // The page counts as outdated if a refresh takes longer than this.
 const SLOW_MS = 15_000;
 const TIMEOUT_MS = 60_000;
+
+function canReload() {
+  const isLivePage = document.querySelector("[data-reloadable] #main[data-topic]");
+  return isLivePage && !hasEditedForm() && !document.querySelector("dialog[open]");
+}
 
 /**
  * Return three functions. `want(element, shape)` schedules a refresh if a subscribed element has a different shape.
@@ -85,6 +91,11 @@ export function createPageRefresher({ after, signedOut }) {
 
   function patchPage(html) {
     const fresh = new DOMParser().parseFromString(html, "text/html");
+    // Nobody clicks on a wall display, so this is how it gets the styles and scripts of an upgrade.
+    if (fresh.body.dataset.context !== document.body.dataset.context && canReload()) {
+      location.reload();
+      return;
+    }
     let skipped = false;
     const shouldSkip = (element) => {
       if (!element.matches("[data-rows]") || !isInteracting(element)) return false;

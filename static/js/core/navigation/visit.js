@@ -2,7 +2,7 @@
 // browser loads the page itself. Pages are never cached: Back fetches the page again.
 
 import { hasEditedForm } from "../edited_forms.js";
-import { endPage } from "../page.js";
+import { endPage, getPageSignal } from "../page.js";
 import { loadScripts, prepareSheets } from "../page_assets.js";
 import { fetchPage, forgetPrefetchedPage } from "./fetch_page.js";
 import { swapPage } from "./swap.js";
@@ -21,14 +21,14 @@ export function canLeaveInPlace() {
   return isSupported && "reloadable" in document.body.dataset && !hasEditedForm(document.getElementById("main"));
 }
 
-/** Open a URL, like `location.assign`. */
+/** Open a URL, like `location.assign`. Returns true if another navigation canceled this one. */
 export async function visit(href, { keepPosition = false } = {}) {
   const requested = new URL(href, location.href);
   const { url, show } = canLeaveInPlace() ? await load(requested) : { url: requested };
-  if (!url) return;
+  if (!url) return true;
   if (!show) {
     loadFully(url);
-    return;
+    return false;
   }
   // Closing a dialog returns the focus to its button.
   closeDialogs();
@@ -44,6 +44,7 @@ export async function visit(href, { keepPosition = false } = {}) {
   };
   focusByEntry.set(navigation.currentEntry, focused);
   navigation.navigate(url, { info: { handle }, history: url.href === location.href ? "replace" : "push" });
+  return false;
 }
 
 /** Show the current page again after a change, at the same scroll position. */
@@ -124,6 +125,7 @@ function handleTraversal(event) {
   // The URL changes at once, so the page that is still shown must not refresh itself from that URL.
   endPage();
   closeDialogs();
+  document.getElementById("main").inert = true;
   ownEntries.clear();
   event.intercept({ focusReset: "manual", handler: showCurrentEntry });
 }
@@ -148,6 +150,8 @@ if (isSupported) {
   });
   // A filter has changed the page, so earlier entries need their own content again.
   for (const name of ["htmx:pushedIntoHistory", "htmx:replacedInHistory"]) addEventListener(name, resetOwnEntries);
+  // The browser can restore a document whose page had already ended.
+  addEventListener("pageshow", () => getPageSignal().aborted && location.reload());
   // A page that was fetched before a change would be outdated.
   addEventListener("submit", forgetPrefetchedPage, true);
 }

@@ -198,6 +198,7 @@ function handleDisconnect(code) {
   if (code === TOO_MANY_FAULTS) {
     stopped = true;
     setStatus("stopped", "Not live. Reload the page.");
+    showBanner("lost", "This page is no longer updating. Reload it.");
     return;
   }
   lostAt ||= performance.now();
@@ -432,6 +433,7 @@ function leavePage() {
   pendingFrames.clear();
   pageNumber += 1;
   clearTimeout(timer);
+  setStatus("paused", "Loading…");
   stopped = false;
   forgetOutage();
 }
