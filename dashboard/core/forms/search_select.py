@@ -10,5 +10,5 @@ class SearchSelect(forms.Select):
 
     template_name = "core/forms/search_select.html"
 
-    def id_for_label(self, id_: str) -> str:
+    def id_for_label(self, id_: str, index: str = "0") -> str:  # noqa: ARG002
         return f"{id_}-button"

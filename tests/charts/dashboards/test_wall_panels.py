@@ -9,6 +9,7 @@ import pytest
 
 from brokers import clock
 from brokers.alerts.models import Rule
+from brokers.collect.models import PollState
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
@@ -17,14 +18,14 @@ from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_metrics import list_metric_choices
-from dashboard.dashboards.built_in import build_cluster_dashboard
+from dashboard.dashboards.built_in import build_cluster_dashboard, build_team_dashboard
 from dashboard.dashboards.models import Dashboard
 from dashboard.shell.live.topics import TOPICS
 from tests.charts.dashboards.test_dashboards import MINE, apply, read_live, store
 from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.detectors import detect_problems
-from tests.support.pages import Page, signed_in
+from tests.support.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 SUM = "sum=ready:queue:*:name=orders*"
@@ -112,6 +113,32 @@ def test_cluster_is_healthy_only_if_it_was_checked_on_current_data(shop, user):
     assert not [cell for cell in late.cells.values() if cell.state == "ok"]
 
 
+def test_team_verdict_covers_its_own_brokers(user):
+    own, other = poll(make_broker("own"), ago_ms=1000, extra=[("mine", "payments", 0)]), poll(make_broker("other"))
+    team = Team.objects.create(name="Payments", queues=[{"broker": "", "vhost": "", "name": "payments"}])
+    other.paused = True
+    other.save()
+    wall = build_team_dashboard(team.pk, team.name)
+    detect_problems(own)
+    assert list_verdicts(read_live(user, wall)) == ["Healthy"]
+    detect_problems(poll(own, extra=[("mine", "payments", 0)], memory_alarm=1))
+    assert list_verdicts(read_live(user, wall)) == ["1 critical"]
+
+
+def test_sum_has_a_gap_if_a_broker_was_down_when_the_range_began(user):
+    poll(poll(make_broker("steady"), ago_ms=20_000))
+    poll(poll(make_broker("recovered"), ago_ms=7_200_000))
+    assert set(get_line(read_live(user, store(a=SUM)))) - {None} == {54}
+
+
+def test_unreachable_broker_has_no_numbers(shop, user):
+    detect_problems(shop)
+    PollState.objects.update(failures=5, failing_since_ms=clock.now_ms() - 60_000)
+    detect_problems(shop)
+    view = read_live(user, build_cluster_dashboard())
+    assert (list_verdicts(view), list_numbers(view)) == (["1 critical", "Unknown"], [("—", "")] * 6)
+
+
 def test_problem_list_hides_other_vhosts_and_teams(shop, user):
     rule = Rule.objects.create(name="Slow orders", measure="time_lag", kind="queue", above=45, changed_ms=0)
     build_alert(shop, rule, clock.now_ms(), None).save()
@@ -142,9 +169,9 @@ def test_queue_chart_has_the_firing_threshold_and_passes_on_its_usual_range(shop
 
 def test_display_options_survive_export_and_apply(shop, user):
     client = signed_in(user)
-    page = Page.open(client, "/charts?sum=disk_free:node:*&tab=display")
-    page = page.press("Apply", show_as="number", side="below", warning_at="5 GiB", critical_at="1.5GB")
-    client.post(f"/dashboards/add-panel?{page.address.partition('?')[2]}", {"name": "New"})
+    options = {"show_as": "number", "side": "below", "warning_at": "5 GiB", "critical_at": "1.5GB"}
+    url = client.get("/charts", {"sum": "disk_free:node:*", **options}).url
+    client.post(url.replace("/charts", "/dashboards/add-panel"), {"name": "New"})
     apply(client, client.get("/api/v1/dashboard-file?private=true").text)
     saved, applied = (one.get_panels()[0].chart for one in Dashboard.objects.all())
     assert saved == applied
@@ -171,6 +198,7 @@ def test_panels_and_links_of_earlier_releases_open(shop, user):
     client, old = signed_in(user), Dashboard.objects.create(name="Old", shared=True, stored_panels=stored)
     assert "Tentative state · orders (vhost mine)" in client.get(f"{old.get_absolute_url()}?vhost=secret").text
     assert client.get("/dashboards/cluster-health-1?range=6h").url == "/dashboards/cluster-health?range=6h&broker=1"
+    assert client.get("/dashboards/cluster-health-1", headers={"Warren-Refresh": "1"}).status_code == 200
 
 
 def test_metric_menu_has_no_duplicates_or_internals():
