@@ -261,11 +261,26 @@ def _load_open_problems(
         for facts in compared
         if facts.id == broker_id or (broker_id is None and _might_contain_vhost(facts, selection.vhost))
     ]
+    # Overview and the queue pages need the same list after every poll.
+    return run_query_once_per_batch(
+        ("open problems", rights.scopes, tuple(facts.id for facts in in_scope), selection, now_ms, among_all),
+        lambda: _load_problems_of_brokers(rights, in_scope, selection, now_ms, compared if among_all else None),
+    )
+
+
+def _load_problems_of_brokers(
+    rights: Rights,
+    in_scope: list[VisibleBrokerState],
+    selection: ProblemSelection,
+    now_ms: int,
+    all_brokers: list[VisibleBrokerState] | None,
+) -> OpenProblems:
+    """If `all_brokers` is given, look for duplicate clusters among those too."""
     found = Broker.objects.in_bulk([facts.id for facts in in_scope])
     in_scope = [facts for facts in in_scope if facts.id in found]
-    loader = ProblemLoader(compared if among_all else in_scope, selection, now_ms)
+    loader = ProblemLoader(all_brokers or in_scope, selection, now_ms)
     loaded = [
-        loader.load(found[facts.id], facts, get_visibility(rights, facts.id), repeat_duplicates=among_all)
+        loader.load(found[facts.id], facts, get_visibility(rights, facts.id), repeat_duplicates=bool(all_brokers))
         for facts in in_scope
     ]
     problems = list(heapq.merge(*(one.problems for one in loaded), key=get_problem_sort_key))
