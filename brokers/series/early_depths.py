@@ -15,6 +15,8 @@ from brokers.series.current import build_reorder_function
 from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.series.metrics import RATES, SELDOM, STOCKS, Kind
 
+# After a longer pause, a new timestamp would make the snapshot's other metrics look current.
+_MOST_POLLS_AHEAD = 3
 # Other caches recognize a snapshot by its identity, so all pages must get the same object.
 _merged: BrokerCache[LatestSnapshot] = BrokerCache()
 
@@ -30,7 +32,7 @@ def encode_early_depths(snapshot: Snapshot) -> bytes:
 
 def merge_early_depths(stored: LatestSnapshot, at_ms: int | None, payload: bytes | memoryview | None) -> LatestSnapshot:
     """Return the stored snapshot with the early depths in place of its own, if they are newer."""
-    if payload is None or at_ms is None or at_ms <= stored.at_ms:
+    if payload is None or at_ms is None or not 0 < at_ms - stored.at_ms <= _MOST_POLLS_AHEAD * stored.cadence_ms:
         _merged.evict(stored.broker_id)
         return stored
     merged = _merged.get(stored.broker_id)

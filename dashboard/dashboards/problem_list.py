@@ -5,7 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from brokers.incidents.problem import Problem, ProblemStatus
+from brokers.series.metrics import Kind
+from brokers.severity import Severity
 from brokers.text import formats
+from dashboard.charts.plots.chart_url import TopRanking
+from dashboard.charts.queries.list_candidates import find_candidates
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS
 from dashboard.common.scope import Scope
 from dashboard.core.batch import run_query_once_per_batch
@@ -51,6 +55,8 @@ def build_problem_list(viewer: Viewer, wanted: ProblemFilter, scope: Scope, key:
         ("dashboard problems", scope, now_ms),
         lambda: list_open_problems(rights, scope.broker_id, scope.vhost, now_ms, live=True),
     ).select(recommendations=False)
+    if wanted.team is not None:
+        found = _keep_team_brokers(viewer, found, wanted.team)
     problems = replace(
         found,
         active=tuple(one for one in found.active if _matches(wanted, one)),
@@ -66,9 +72,30 @@ def build_problem_list(viewer: Viewer, wanted: ProblemFilter, scope: Scope, key:
     return ProblemList(key, rows[:_MOST_ROWS], cells, OPEN_PROBLEMS.build_url(scope), frozenset(problems.brokers))
 
 
+def _keep_team_brokers(viewer: Viewer, found: OpenProblems, team: int) -> OpenProblems:
+    """Leave out the brokers that are known to have no queue or problem of the team, unless none would remain."""
+    queues = TopRanking(1, "consumers", "max", Kind.QUEUE, None, team=team)
+    kept = {one.broker.pk for one in found.all if one.team and one.team.pk == team}
+    kept |= {
+        one.id for one in found.facts if not one.snapshot or find_candidates(viewer.rights, one, queues).slots.size
+    }
+    if not kept:
+        return found
+    return replace(
+        found,
+        facts=tuple(one for one in found.facts if one.id in kept),
+        brokers={broker_id: broker for broker_id, broker in found.brokers.items() if broker_id in kept},
+        active=tuple(one for one in found.active if one.broker.pk in kept),
+        inactive=tuple(one for one in found.inactive if one.broker.pk in kept),
+    )
+
+
 def _matches(wanted: ProblemFilter, problem: Problem) -> bool:
     area = "cluster" if problem.fault.kind in _CLUSTER_KINDS else "applications"
-    return wanted.area in {"all", area} and wanted.team in {None, problem.team.pk if problem.team else None}
+    is_owned = wanted.team in {None, problem.team.pk if problem.team else None}
+    # No team owns a memory alarm, but it blocks the publishers of every team.
+    affects_everyone = area == "cluster" and problem.severity is Severity.CRITICAL
+    return wanted.area in {"all", area} and (is_owned or affects_everyone)
 
 
 def _judge(problems: OpenProblems, wanted: ProblemFilter, scope: Scope) -> tuple[Cell, str]:

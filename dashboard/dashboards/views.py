@@ -57,7 +57,8 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
             raise Http404(NOT_FOUND)
         # An open page ignores an error response, and would keep showing its charts.
         return render(request, "charts/dashboards/unavailable.html", {"message": NOT_FOUND, "shape": UNAVAILABLE_SHAPE})
-    if key.startswith(f"{CLUSTER_KEY}-"):
+    # A page that is already open would take a redirect for the end of its session.
+    if key.startswith(f"{CLUSTER_KEY}-") and REFRESH_HEADER not in request.headers:
         query = request.GET.dict() | {"broker": key.removeprefix(f"{CLUSTER_KEY}-")}
         return redirect(f"{reverse('pages:dashboard', args=[CLUSTER_KEY])}?{urlencode(query)}")
     page = build_dashboard_page(
@@ -114,8 +115,9 @@ def duplicate_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     dashboard = viewer.get_or_404(key)
     form = NameForm(_get_data(request), initial={"name": f"{dashboard.name} (duplicate)"[:NAME_LENGTH]})
 
-    def save(actor: Actor) -> Dashboard:
-        return actions.create_dashboard(actor, form.cleaned_data["name"], viewer.list_panels(dashboard))
+    def save(actor: Actor) -> str:
+        created = actions.create_dashboard(actor, form.cleaned_data["name"], viewer.list_panels(dashboard))
+        return created.get_absolute_url() + _build_scope_query(request)
 
     return _run_dialog(request, "duplicate", form, save, dashboard)
 

@@ -39,7 +39,7 @@ from dashboard.charts.queries.labels import add_legend_details, format_chart_tit
 from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.numbers import NumberTile, build_number_tile
 from dashboard.charts.queries.series import ChartTarget, read_many_series
-from dashboard.charts.queries.sums import SummedList, resolve_sum, sum_broker_series
+from dashboard.charts.queries.sums import SummedList, find_leading_outages, resolve_sum, sum_broker_series
 from dashboard.charts.queries.top_lists import ListMembers, find_list_members
 from dashboard.charts.queries.usual import add_usual_range_bands, build_usual_range_legend
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
@@ -294,6 +294,7 @@ def read_chart_points(chart: ChartPage) -> Points:
         own, name = [by_target[target] for target in targets], targets[0].metrics[0]
         if len(own) > 1:
             columns[key] = sum_broker_series(own, name, at_ms, window.step_ms)
+            columns[key][find_leading_outages(dict(zip(targets, own, strict=True)), at_ms)] = np.nan
             continue
         where = align_to_grid(own[0].times_ms, at_ms, window.step_ms)
         columns[key] = where.resample(own[0].values[name])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from brokers.incidents.substitutes import find_duplicates
 from brokers.metrics.read import Series
 from brokers.series.metrics import Kind
+from brokers.series.read import find_history_start_ms
 from brokers.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import ChartLine
@@ -75,6 +76,18 @@ def describe_sum(rights: Rights, brokers: Sequence[VisibleBrokerState], top: Top
     parts += [format_display_name(top.vhost)] if top.vhost else []
     parts += [broker.name for broker in brokers if broker.id == top.broker_id and len(brokers) > 1]
     return " · ".join(parts)
+
+
+def find_leading_outages(series: Mapping[ChartTarget, Series], at_ms: NDArray[np.int64]) -> NDArray[np.bool_]:
+    """Mark the times before a broker's first sample in the range, if its history began earlier than the range."""
+    outages = np.zeros(len(at_ms), np.bool_)
+    for target, one in series.items():
+        if not len(one.times_ms):
+            continue
+        before = at_ms + one.step_ms <= one.times_ms[0]
+        if before.any() and (start_ms := find_history_start_ms(target.broker_id)) is not None:
+            outages |= before & (at_ms >= start_ms)
+    return outages
 
 
 def sum_broker_series(

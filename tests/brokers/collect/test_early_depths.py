@@ -19,6 +19,7 @@ from brokers.collect.snapshot.events import decode_polled_broker
 from brokers.collect.steps import early_depths, fetch
 from brokers.health.broker_facts import BrokerFacts, load_broker_facts
 from brokers.registry.models import Broker
+from brokers.series.early_depths import merge_early_depths
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot
 from dashboard.accounts.rights import Rights, Role, Scope
@@ -114,3 +115,9 @@ def test_depths_wait_if_another_cluster_responded_recently(shop: Shop) -> None:
     PollState.objects.update(facts=msgspec.json.encode(facts))
     with shop.hold_slow_metrics():
         assert PollState.objects.get().early_depths is None
+
+
+def test_early_depths_do_not_make_an_old_snapshot_look_current(shop: Shop) -> None:
+    stored = shop.view_queue().facts.snapshot
+    with shop.hold_slow_metrics():
+        assert merge_early_depths(stored, stored.at_ms + 3_600_000, PollState.objects.get().early_depths) is stored
