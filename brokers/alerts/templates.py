@@ -32,7 +32,7 @@ _THRESHOLDS = {
 }
 
 
-def _build_template(why: str = "", **fields: Any) -> Template:
+def _build_template(why: str = "", /, **fields: Any) -> Template:
     has_owners = fields.get("kind") not in {"node", "broker"}
     return Template(why, RuleDocument.model_validate({**fields, "notify_owners": has_owners}))
 
