@@ -180,6 +180,17 @@ def test_users_find_only_what_they_may_peek_at(here, vhost, shop, admin):
 
 
 @pytest.mark.slow
+def test_lone_variant_has_no_card_but_can_be_grouped(here, vhost, shop, admin):
+    shop.take("dead")
+    publish_failures(shop, [("AuthError: denied", {"country": country}) for country in ("DE", "DE", "FR")])
+    scan_queue(here, vhost)
+    group = Page.open(admin, build_queue_url(here, vhost)).follow("AuthError")
+    assert "Variants" not in group.text
+    assert "Group by" in group.text
+    assert "Values 2" in Page.open(admin, f"{group.address}&by=body.country").text
+
+
+@pytest.mark.slow
 def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admin):
     shop.take("dead")
     secret = "hunter2planted"
