@@ -127,7 +127,11 @@ def to_json_values(values: NDArray[np.float64]) -> list[float | None]:
     # Queue depths are whole numbers and need no rounding.
     is_whole = (values == np.rint(values)) & (np.abs(values) < 2**53)
     numbers: list[float | None] = np.where(is_whole, values, 0).astype(np.int64).tolist()
-    for index, value in zip(np.flatnonzero(~is_whole).tolist(), values[~is_whole].tolist(), strict=True):
+    is_finite = np.isfinite(values)
+    for index in np.flatnonzero(~is_finite).tolist():
+        numbers[index] = None
+    to_round = is_finite & ~is_whole
+    for index, value in zip(np.flatnonzero(to_round).tolist(), values[to_round].tolist(), strict=True):
         numbers[index] = _round_value(value)
     return numbers
 

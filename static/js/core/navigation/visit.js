@@ -7,6 +7,9 @@ import { loadScripts, prepareSheets } from "../page_assets.js";
 import { fetchPage, forgetPrefetchedPage } from "./fetch_page.js";
 import { swapPage } from "./swap.js";
 
+// A progress bar appears after this long.
+const SLOW_MS = 250;
+
 const { navigation } = window;
 const isSupported = Boolean(navigation?.currentEntry && document.body.dataset.context);
 
@@ -60,7 +63,9 @@ function loadFully(url) {
 function setPending(controller) {
   pending?.abort();
   pending = controller;
-  document.documentElement.toggleAttribute("data-navigating", Boolean(controller));
+  const root = document.documentElement;
+  root.toggleAttribute("data-navigating", Boolean(controller));
+  if (controller) setTimeout(() => controller.signal.aborted || (root.dataset.navigating = "slow"), SLOW_MS);
 }
 
 /** Return the final `url`, and `show` if the page can be shown in place. Both are missing if the user moved on. */
