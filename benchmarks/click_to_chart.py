@@ -1,6 +1,6 @@
 """Time from a click on a queue to its chart, in Warren and in RabbitMQ's own UI.
 
-Both show the same broker in the same Chromium, in turns. Each round uses a browser profile with an empty cache, stays on
+Both show the same broker in the same Chromium, in turns. Each round uses a profile with an empty cache, stays on
 the queue list for 5 seconds, and then opens a different queue with every click. The clock starts when the button goes
 down. The pointer either jumps to the link, or rests on it for 200 ms first, which lets Warren prefetch the page.
 """

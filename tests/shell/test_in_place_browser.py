@@ -198,7 +198,7 @@ def test_200_navigations_keep_one_socket_and_a_level_heap(tab, queue_list):
 
     # The first round loads each page's code.
     samples = [navigate_40_times() for _ in range(6)]
-    print(*samples, sep="\n")
+    print(*samples, sep="\n")  # noqa: T201 - shown with -rP
     assert (len(sockets), stayed(tab)) == (1, True)
     for name in ("heap", "nodes", "jsEventListeners"):
         assert samples[-1][name] < 1.15 * samples[0][name], name
