@@ -120,6 +120,40 @@ def test_late_frames_and_responses_do_not_reach_the_next_queue(tab, queue_list):
     tab.unroute_all(behavior="ignoreErrors")
 
 
+@pytest.mark.slow
+def test_back_restores_a_table_that_scrolls_by_itself(tab, queue_list, amqp):
+    for number in range(40):
+        amqp.channel().queue_declare(f"filler-{number}", durable=True)
+    wait_until(lambda: "filler-39" in tab.request.get(queue_list).text(), 60, "Warren knows the queues")
+    load(tab, f"{queue_list}&sort=name")
+    expect(find_queue(tab, "omega")).not_to_be_in_viewport()
+    open_queue(tab, "omega")
+    tab.go_back()
+    expect(find_queue(tab, "omega")).to_be_in_viewport()
+
+
+@pytest.mark.slow
+def test_setup_buttons_keep_the_focus(tab, server):
+    load(tab, f"{server.url}/settings/setup")
+    for pressed, shown in (("Skip", "Reopen"), ("Reopen", "Skip")):
+        tab.get_by_role("button", name=f"{pressed} Backups").press("Enter")
+        expect(tab.get_by_role("button", name=f"{shown} Backups")).to_be_focused()
+
+
+@pytest.mark.slow
+def test_panel_is_not_saved_without_its_typed_threshold(tab, server):
+    load(tab, f"{server.url}/charts?sum=ready:broker:*&tab=display")
+    tab.fill("[name=warning_at]", "100")
+    add = tab.locator('#main a[href*="add-panel"]').first
+    add.click()
+    expect(tab.locator(".toast")).to_have_text("Apply your display settings first.")
+    tab.keyboard.press("Enter")
+    expect(add).to_have_attribute("href", re.compile("warning=100"))
+    add.click()
+    expect(tab.locator("#dialog")).to_be_visible()
+
+
+@pytest.mark.slow
 def test_last_click_wins(tab):
     held = []
     tab.route("**/exchanges", lambda route: held.append((route, route.fetch())))

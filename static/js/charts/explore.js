@@ -106,11 +106,22 @@ function followTimeRange() {
   prefillNoteTime();
 }
 
+// A panel is saved from the URL, which has the display settings only once they are applied.
+function requireAppliedDisplay(event) {
+  if (!event.target.closest("[data-dialog]") || !document.querySelector("#display-form")) return;
+  event.preventDefault();
+  showToast("Apply your display settings first.");
+  document.querySelector("#display-form [type=submit]").focus();
+}
+
 onPage((signal) => {
   const main = document.querySelector("#main[data-topic=explore]");
   if (!main) return;
   main.addEventListener("click", handleClick, { signal });
   main.addEventListener("change", ({ target }) => target.name === "kind" && prefillNoteTime(), { signal });
+  main.addEventListener("input", ({ target }) => {
+    if (target.closest("#display-form")) main.addEventListener("click", requireAppliedDisplay);
+  });
   document.addEventListener("warren:window", followTimeRange, { signal });
   prefillNoteTime();
   // After a series is added, typing replaces the search that was kept.

@@ -5,6 +5,7 @@ import { hasEditedForm } from "../edited_forms.js";
 import { endPage, getPageSignal } from "../page.js";
 import { loadScripts, prepareSheets } from "../page_assets.js";
 import { fetchPage, forgetPrefetchedPage } from "./fetch_page.js";
+import { readPosition, restorePosition } from "./position.js";
 import { swapPage } from "./swap.js";
 
 // A progress bar appears after this long.
@@ -16,8 +17,7 @@ const isSupported = Boolean(navigation?.currentEntry && document.body.dataset.co
 let pending = null;
 // The history entries that the shown page can restore by itself, such as a zoomed range or a fragment.
 let ownEntries = new Set();
-// A selector for the element that had the focus when the user left each history entry.
-const focusByEntry = new WeakMap();
+const positionByEntry = new WeakMap();
 
 /** Return whether the next page can open in place. Only the browser can restore a POST's response or typed input. */
 export function canLeaveInPlace() {
@@ -35,17 +35,17 @@ export async function visit(href, { keepPosition = false } = {}) {
   }
   // Closing a dialog returns the focus to its button.
   closeDialogs();
-  const [top, focused] = [scrollY, describeFocus()];
+  const [top, position] = [scrollY, readPosition()];
   const handle = (event) => {
     if (!keepPosition) scrollTo(0, 0);
     show(() => {
-      restoreFocus(keepPosition ? focused : "");
+      restorePosition(keepPosition ? position : {});
       // This also sets :target.
       if (url.hash) event.scroll();
       if (keepPosition) scrollTo(0, top);
     });
   };
-  focusByEntry.set(navigation.currentEntry, focused);
+  positionByEntry.set(navigation.currentEntry, position);
   navigation.navigate(url, { info: { handle }, history: url.href === location.href ? "replace" : "push" });
   return false;
 }
@@ -96,18 +96,6 @@ function closeDialogs() {
   for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
 }
 
-function describeFocus() {
-  const focused = document.activeElement;
-  if (focused?.id) return `#${CSS.escape(focused.id)}`;
-  return focused?.matches("#main a[href]") ? `#main a[href="${CSS.escape(focused.getAttribute("href"))}"]` : "";
-}
-
-function restoreFocus(selector) {
-  const findVisible = (one) => [...document.querySelectorAll(one)].find((node) => node.checkVisibility());
-  const target = (selector && findVisible(selector)) || findVisible("[autofocus]") || document.getElementById("main");
-  target.focus({ preventScroll: true });
-}
-
 function resetOwnEntries() {
   ownEntries = new Set([navigation.currentEntry.key]);
 }
@@ -119,7 +107,7 @@ async function showCurrentEntry() {
   const { url, show } = isInPlace ? await load(new URL(location.href)) : { url: new URL(location.href) };
   if (!url) return;
   if (url.href !== location.href) location.replace(url);
-  else if (show) show(() => restoreFocus(focusByEntry.get(navigation.currentEntry)));
+  else if (show) show(() => restorePosition(positionByEntry.get(navigation.currentEntry)));
   else loadFully(url);
 }
 
@@ -127,6 +115,7 @@ function handleTraversal(event) {
   // htmx would reload the page.
   window.onpopstate = null;
   if (ownEntries.has(event.destination.key)) return;
+  if (!getPageSignal().aborted) positionByEntry.set(navigation.currentEntry, readPosition());
   // The URL changes at once, so the page that is still shown must not refresh itself from that URL.
   endPage();
   closeDialogs();
