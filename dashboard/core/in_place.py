@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from hashlib import sha256
 from http import HTTPStatus
 from typing import Final, TypeVar
 
@@ -12,7 +13,6 @@ from django.contrib.staticfiles.storage import staticfiles_storage
 from django.http import HttpRequest, HttpResponse
 from django.http.response import HttpResponseBase, HttpResponseRedirectBase
 from django.utils import timezone
-from django.utils.crypto import salted_hmac
 
 from dashboard.core.responses import sanitize_local_path
 from dashboard.core.version import get_version
@@ -57,7 +57,7 @@ def compute_page_context(request: HttpRequest) -> str:
         request.COOKIES.get(settings.SESSION_COOKIE_NAME),
         timezone.get_current_timezone_name(),
     )
-    return salted_hmac(__name__, repr(parts), algorithm="sha256").hexdigest()[:16]
+    return sha256(repr(parts).encode()).hexdigest()[:16]
 
 
 def page_context(request: HttpRequest) -> dict[str, object]:

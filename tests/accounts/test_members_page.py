@@ -304,7 +304,7 @@ def test_query_count_does_not_grow_with_members(
         client.get(f"/settings/members/{noor.pk}")
 
 
-# Session, user, permissions, count, members, grants with brokers; at most four for the layout.
-USERS = 10
+# Session, user, permissions, count, members, grants with brokers; five for single sign-on; at most four for the layout.
+USERS = 15
 # Session, user, permissions, the member, grants, matching vhosts, tokens, broker choices; the layout.
 PERSON = 12

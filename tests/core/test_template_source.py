@@ -57,4 +57,4 @@ def test_every_template_compiles_and_its_includes_exist() -> None:
     for path in folder.rglob("*.html"):
         source = get_template(path.relative_to(folder).as_posix()).template.source
         for name in re.findall(r'{% include "([^"]+)"', source):
-            assert (folder / name).is_file(), f"{path} includes {name}"
+            assert get_template(name), f"{path} includes {name}"

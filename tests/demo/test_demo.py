@@ -214,8 +214,7 @@ def test_bad_deploy_is_one_row_whose_page_shows_the_cause_without_scrolling(demo
 
     wait_until(has_all_symptoms, 540, "the deploy has all its symptoms", page.locator("#main").inner_text)
     expect(rows).to_have_count(1)
-    with page.expect_event("load"):
-        rows.locator(".what__t").click()
+    rows.locator(".what__t").click()
     summary = page.get_by_role("region", name="Summary")
     for width, height in ((1440, 900), (360, 740)):
         page.set_viewport_size({"width": width, "height": height})

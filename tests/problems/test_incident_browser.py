@@ -106,7 +106,7 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
         expect(undo).to_be_visible()
         assert find_axe_violations(page) == []
         undo.click()
-        with page.expect_event("load"):
+        with page.expect_navigation():
             page.locator("#dialog").get_by_role("button", name="Undo").click()
         expect(page.locator("#main")).to_contain_text("Policy limits changed by undo")
         assert any_broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 90_000}

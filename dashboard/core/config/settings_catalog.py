@@ -31,7 +31,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         Setting(
             "WARREN_TRUSTED_ORIGINS",
             "Origins that may submit forms, such as `https://warren.example.org`. Links in notifications use the "
-            "first one",
+            "first one, or else the public URL under **Settings › Setup**",
         ),
         Setting("WARREN_HTTPS", "Set to 1 behind an HTTPS proxy. Cookies are then sent over HTTPS only", "0"),
         Setting("WARREN_PROXIES", "Number of reverse proxies whose `X-Forwarded-For` header is trusted", "0"),

@@ -38,7 +38,8 @@ def test_backlog_alert_appears_on_the_open_page_and_notifies(
         assert created.status_code == 201, created.text
 
     sign_in_page(page, server)
-    page.goto(f"{server.url}/problems")
+    # The problems of other tests can fill the first page.
+    page.goto(f"{server.url}/problems?q={vhost}")
     row = page.get_by_role("row").filter(has_text=rule["name"])
     expect(row).to_have_count(0)
     for _ in range(9):

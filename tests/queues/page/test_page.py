@@ -174,7 +174,8 @@ def test_chart_shows_the_time_range_from_the_url() -> None:
         )
     )
     told = extract_chart_data(page, "flow")
-    assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", "says": ""}
+    caption = "one point per poll, every 5 s"
+    assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", "says": caption}
     assert "data-fixed" in page
     assert 'data-requested-chart="flow"' in page
 
