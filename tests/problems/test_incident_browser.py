@@ -114,7 +114,7 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
         # Without the acknowledgment, the same run of the notifier escalates.
         page.get_by_role("link", name="Acknowledged by admin").click()
         # Until the stylesheet has loaded, the row has both its phone and its desktop buttons.
-        with page.expect_event("load"):
+        with page.expect_navigation():
             page.get_by_role("button", name="Unacknowledge").click()
         expect(page.get_by_role("button", name="Acknowledge", exact=True)).to_be_visible()
         assert "escalations: 1" in server.manage("shell", "-c", ESCALATE)
