@@ -27,73 +27,73 @@ validation:
 nav:
   - Start:
       - Welcome: index.md
-      - Ten-minute tour: tour.md
-      - Add brokers: brokers.md
-      - Setup checklist: setup.md
-      - Navigation: navigation.md
+      - Ten-minute tour: guides/start/tour.md
+      - Add brokers: guides/start/brokers.md
+      - Setup checklist: guides/start/setup.md
+      - Navigation: guides/start/navigation.md
   - Monitor:
-      - overview.md
-      - queues.md
-      - problems.md
-      - expected.md
-      - detection.md
-      - charts.md
-      - timeline.md
-      - alerts.md
-      - notifications.md
-      - teams.md
-      - probe.md
+      - guides/monitor/overview.md
+      - guides/queues.md
+      - guides/monitor/problems.md
+      - guides/monitor/expected.md
+      - reference/detection.md
+      - guides/monitor/charts.md
+      - guides/monitor/timeline.md
+      - guides/alerts.md
+      - guides/monitor/notifications.md
+      - guides/monitor/teams.md
+      - guides/monitor/probe.md
   - Messages:
-      - dead-letters.md
-      - automatic-scans.md
-      - replays.md
-      - message-storage.md
-      - watch-live.md
-      - publishing.md
-      - libraries.md
-      - decoding.md
+      - guides/dead-letters.md
+      - guides/messages/automatic-scans.md
+      - reference/replays.md
+      - reference/message-storage.md
+      - guides/messages/watch-live.md
+      - guides/messages/publishing.md
+      - reference/libraries.md
+      - guides/messages/decoding.md
   - Manage:
-      - changes.md
-      - definitions.md
-      - upgrade-readiness.md
-      - topology.md
-      - access.md
-      - usage.md
-      - access-reviews.md
+      - guides/manage/changes.md
+      - guides/manage/definitions.md
+      - guides/manage/upgrade-readiness.md
+      - guides/manage/topology.md
+      - guides/access.md
+      - guides/manage/usage.md
+      - guides/manage/access-reviews.md
   - Deploy:
-      - running.md
+      - guides/deploy/running.md
       - Containers: repository/docker/README.md
-      - kubernetes.md
-      - infrastructure.md
-      - backup.md
-      - status.md
-      - troubleshooting.md
+      - guides/deploy/kubernetes.md
+      - guides/deploy/infrastructure.md
+      - guides/deploy/backup.md
+      - guides/deploy/status.md
+      - guides/deploy/troubleshooting.md
   - Secure:
-      - members.md
-      - sso.md
-      - masking.md
-      - audit.md
+      - guides/secure/members.md
+      - guides/secure/sso.md
+      - guides/messages/masking.md
+      - guides/secure/audit.md
       - Security model: repository/SECURITY.md
   - Integrate:
-      - api.md
-      - prometheus.md
-      - command-line.md
-      - gateway.md
+      - guides/integrate/api.md
+      - guides/integrate/prometheus.md
+      - guides/integrate/command-line.md
+      - guides/integrate/gateway.md
   - Reference:
-      - settings.md
-      - measures.md
-      - units.md
+      - reference/settings.md
+      - reference/metrics.md
+      - reference/units.md
       - reference/commands.md
       - reference/api.md
       - reference/tables.md
-      - glossary.md
-      - versions.md
-      - parity.md
-      - stability.md
+      - reference/glossary.md
+      - reference/versions.md
+      - reference/parity.md
+      - reference/stability.md
       - repository/CHANGELOG.md
   - Develop:
       - repository/CONTRIBUTING.md
-      - architecture.md
+      - design/architecture.md
       - design/polling.md
       - design/tasks.md
       - design/history.md

@@ -1,4 +1,4 @@
-"""Generate docs/measures.md for `make reference`."""
+"""Generate docs/reference/metrics.md for `make reference`."""
 
 # ruff: noqa: E501  # lines of a Markdown page
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Defines the recommended permission levels for Warren's RabbitMQ user, and the features each enables.
 
-The levels are shown in the broker form, the connection test and docs/brokers.md. To regenerate that part of the docs,
+The levels are shown in the broker form, the connection test and docs/guides/start/brokers.md. To regenerate that part of the docs,
 run `python -m brokers.rabbitmq.permission_levels`.
 """
 
@@ -159,7 +159,7 @@ def get_required_level(feature: Feature) -> PermissionLevel:
 
 
 def render_levels_as_markdown() -> str:
-    """Render the permission levels as Markdown for docs/brokers.md."""
+    """Render the permission levels as Markdown for docs/guides/start/brokers.md."""
     lines = ["| level | enables |", "|---|---|"]
     for number, level in enumerate(LEVELS):
         names = ["All of the above"] * bool(number) + [feature.name for feature in level.features]

@@ -50,9 +50,9 @@ OVERVIEW = Section(
     (Page("Overview", "fleet", "broker", keeps_filters=True), TIMELINE),
     on_phone=True,
     own_tabs=True,
-    manual="overview.html",
+    manual="guides/monitor/overview.html",
 )
-EXPECTED = Page("Expected", "expected", "broker_expected", manual="expected.html")
+EXPECTED = Page("Expected", "expected", "broker_expected", manual="guides/monitor/expected.html")
 SILENCES = Page("Silences", "alert_silences", "broker_alert_silences", ("alerts_silence",))
 PROBLEMS = Section(
     "Problems",
@@ -66,9 +66,9 @@ PROBLEMS = Section(
         Page("History", "alert_history", "broker_alert_history"),
     ),
     on_phone=True,
-    manual="problems.html",
+    manual="guides/monitor/problems.html",
 )
-REPLAYS = Page("Replays", "replays", "broker_replays", ("replay*", "new_replay"), manual="replays.html")
+REPLAYS = Page("Replays", "replays", "broker_replays", ("replay*", "new_replay"), manual="reference/replays.html")
 DEAD_LETTERS = Section(
     "Dead letters",
     "dead",
@@ -82,20 +82,20 @@ DEAD_LETTERS = Section(
         REPLAYS,
     ),
     on_phone=True,
-    manual="dead-letters.html",
+    manual="guides/dead-letters.html",
 )
 SETTINGS = Section(
     "Settings",
     "gear",
     "s",
     (
-        Page("Setup", "setup", subpages=("setup_*",), allowed=_is_global_admin, manual="setup.html"),
+        Page("Setup", "setup", subpages=("setup_*",), allowed=_is_global_admin, manual="guides/start/setup.html"),
         Page(
             "Brokers",
             "brokers",
             subpages=("broker_add", "broker_edit", "broker_remove", "broker_retention*"),
             allowed=Rights.can_see_whole_broker,
-            manual="brokers.html",
+            manual="guides/start/brokers.html",
             parts=(Part("Status", "status"),),
         ),
         Page(
@@ -103,23 +103,23 @@ SETTINGS = Section(
             "users",
             subpages=("user", "user_*", "sso_*"),
             allowed=_is_global_admin,
-            manual="members.html",
+            manual="guides/secure/members.html",
             parts=(Part("Single sign-on", "sso"),),
         ),
-        Page("Teams", "teams", subpages=("team", "team_*"), manual="teams.html", view_of="Members"),
+        Page("Teams", "teams", subpages=("team", "team_*"), manual="guides/monitor/teams.html", view_of="Members"),
         Page(
             "Notifications",
             "alert_channels",
             subpages=("alert_channel*",),
             allowed=_is_global_admin,
-            manual="notifications.html",
+            manual="guides/monitor/notifications.html",
         ),
         Page(
             "Messages",
             "message_settings",
             subpages=("auto_scans_*", "masking_*", "decoding_*"),
             allowed=_is_global_admin,
-            manual="automatic-scans.html",
+            manual="guides/messages/automatic-scans.html",
             parts=(
                 Part("Automatic scans", "scans"),
                 Part("Message storage", "storage"),
@@ -127,13 +127,13 @@ SETTINGS = Section(
                 Part("Masking", "masking"),
             ),
         ),
-        Page("Audit log", "audit", manual="audit.html"),
+        Page("Audit log", "audit", manual="guides/secure/audit.html"),
     ),
 )
 SECTIONS = (
     OVERVIEW,
     PROBLEMS,
-    Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="alerts.html"),
+    Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="guides/alerts.html"),
     Section(
         "Queues",
         "queue",
@@ -141,14 +141,14 @@ SECTIONS = (
         (_build_list_page("Queues", "queues", "queue", "queue_*", "messages", "publish*", "new_queue"),),
         on_phone=True,
         gap_above=True,
-        manual="queues.html",
+        manual="guides/queues.html",
     ),
     Section(
         "Exchanges",
         "exchange",
         "e",
         (_build_list_page("Exchanges", "exchanges", "exchange", "exchange_tap"),),
-        manual="changes.html",
+        manual="guides/manage/changes.html",
     ),
     Section(
         "Connections",
@@ -157,9 +157,9 @@ SECTIONS = (
         (
             _build_list_page("Connections", "connections", "connection"),
             _build_list_page("Channels", "channels"),
-            Page("Publishers", "publishers", "broker_publishers", manual="overview.html#publishers"),
+            Page("Publishers", "publishers", "broker_publishers", manual="guides/monitor/overview.html#publishers"),
         ),
-        manual="queues.html#find-the-client",
+        manual="guides/queues.html#find-the-client",
     ),
     DEAD_LETTERS,
     Section(
@@ -168,10 +168,16 @@ SECTIONS = (
         "t",
         (
             Page("Graph", of_broker="topology", subpages=("topology_*", "retry")),
-            Page("Policies", of_broker="policies", subpages=("policy*",), manual="changes.html#policies", key="y"),
+            Page(
+                "Policies",
+                of_broker="policies",
+                subpages=("policy*",),
+                manual="guides/manage/changes.html#policies",
+                key="y",
+            ),
             _build_list_page("Shovels and federation", "shovels"),
         ),
-        manual="topology.html",
+        manual="guides/manage/topology.html",
     ),
     Section(
         "Access",
@@ -188,15 +194,17 @@ SECTIONS = (
                 "access_reviews",
                 ("access_review*", "access_trial*"),
                 can_view_permissions,
-                manual="access-reviews.html",
+                manual="guides/manage/access-reviews.html",
                 parts=(Part("Trials", "trials", _is_broker_operator),),
             ),
-            Page("Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="usage.html"),
+            Page(
+                "Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="guides/manage/usage.html"
+            ),
             Page("History", "", "access_history", allowed=_is_broker_operator),
         ),
         gap_above=True,
         own_tabs=True,
-        manual="access.html",
+        manual="guides/access.html",
     ),
     Section(
         "Dashboards",
@@ -204,9 +212,9 @@ SECTIONS = (
         "b",
         (
             Page("Dashboards", "dashboards", subpages=("dashboard*",), scope_in_query=True, scoped_subpage="dashboard"),
-            Page("Charts", "charts", scope_in_query=True, manual="charts.html", key="h"),
+            Page("Charts", "charts", scope_in_query=True, manual="guides/monitor/charts.html", key="h"),
         ),
-        manual="charts.html#dashboards",
+        manual="guides/monitor/charts.html#dashboards",
     ),
     Section(
         "Cluster",
@@ -215,10 +223,15 @@ SECTIONS = (
         (
             Page("Nodes", "", "cluster", ("node", "operations"), Rights.can_see_whole_broker, ignores_vhost=True),
             Page(
-                "Definitions", "", "definitions", ("definitions_*",), _is_admin_of_any_vhost, manual="definitions.html"
+                "Definitions",
+                "",
+                "definitions",
+                ("definitions_*",),
+                _is_admin_of_any_vhost,
+                manual="guides/manage/definitions.html",
             ),
-            Page("Upgrade readiness", of_broker="upgrade_readiness", manual="upgrade-readiness.html"),
-            Page("Flow probe", of_broker="flow_probe", ignores_vhost=True, manual="probe.html"),
+            Page("Upgrade readiness", of_broker="upgrade_readiness", manual="guides/manage/upgrade-readiness.html"),
+            Page("Flow probe", of_broker="flow_probe", ignores_vhost=True, manual="guides/monitor/probe.html"),
             Page(
                 "Load test",
                 "",
@@ -226,10 +239,10 @@ SECTIONS = (
                 ("*load_test*",),
                 Rights.can_see_whole_broker,
                 ignores_vhost=True,
-                manual="probe.html#load-test",
+                manual="guides/monitor/probe.html#load-test",
             ),
         ),
-        manual="queues.html#check-the-cluster",
+        manual="guides/queues.html#check-the-cluster",
     ),
     SETTINGS,
 )

@@ -6,6 +6,7 @@ import posixpath
 import re
 from pathlib import Path
 
+import yaml
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
@@ -22,17 +23,7 @@ OUTSIDE_DOCS = (
     "static/img/mark.svg",
     "static/js/shell/before_paint.js",
 )
-# Pages of earlier releases that were moved or merged. Their URLs may be in bookmarks and notifications.
-REDIRECTS = {
-    "assistants.html": "gateway.html#ai-assistants",
-    "guides/alerts.html": "../alerts.html",
-    "guides/dead-letters.html": "../dead-letters.html",
-    "guides/permissions.html": "../access.html",
-    "guides/queues.html": "../queues.html",
-    "second-factor.html": "members.html#second-factor",
-    "sso-providers.html": "sso.html#provider-guides",
-    "usual-range.html": "alerts.html#the-usual-range",
-}
+REDIRECTS = yaml.safe_load(Path(__file__).with_name("redirects.yaml").read_text())
 REDIRECT_PAGE = """<!doctype html>
 <html lang="en">
 <title>Page moved</title>

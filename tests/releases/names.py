@@ -1,4 +1,4 @@
-"""Lists the current code's names in each interface that docs/stability.md calls stable."""
+"""Lists the current code's names in each interface that docs/reference/stability.md calls stable."""
 
 from __future__ import annotations
 

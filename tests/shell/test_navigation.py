@@ -108,11 +108,11 @@ def test_trials_are_hidden_from_an_administrator_of_some_vhosts():
 def test_help_follows_the_most_specific_page():
     admin = make_user("mara", Role.ADMINISTRATOR)
     manuals = {
-        "policy": "changes.html#policies",
-        "charts": "charts.html",
-        "access_trial": "access-reviews.html",
-        "access_user": "access.html",
-        "teams": "teams.html",
+        "policy": "guides/manage/changes.html#policies",
+        "charts": "guides/monitor/charts.html",
+        "access_trial": "guides/manage/access-reviews.html",
+        "access_user": "guides/access.html",
+        "teams": "guides/monitor/teams.html",
     }
     assert {name: shell(admin, name).help_url.removeprefix("/manual/") for name in manuals} == manuals
 

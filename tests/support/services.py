@@ -65,7 +65,7 @@ def _is_listening(port: int) -> bool:
 
 @contextmanager
 def nginx(port: int, base_path: str, upstream_port: int, *, websockets: bool = True) -> Iterator[Service]:
-    """Forward only `base_path`, with the configuration from docs/running.md. Everything else is a 404."""
+    """Forward only `base_path`, with the configuration from docs/guides/deploy/running.md. Everything else is a 404."""
     temp_paths = "".join(f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     upgrade = "proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $connection_upgrade;"
     config = f"""

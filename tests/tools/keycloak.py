@@ -1,4 +1,4 @@
-"""Runs Keycloak on loopback, with a realm that is set up as docs/sso.md describes."""
+"""Runs Keycloak on loopback, with a realm that is set up as docs/guides/secure/sso.md describes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.waiting import wait_until
 from tests.tools.installs import QUICK_JVM, install_keycloak
 
 REALM = "acme"
-_MANUAL = Path(__file__).parents[2] / "docs/sso.md"
+_MANUAL = Path(__file__).parents[2] / "docs/guides/secure/sso.md"
 
 
 @dataclass(frozen=True)

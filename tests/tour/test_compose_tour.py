@@ -1,4 +1,4 @@
-"""Follows docs/tour.md on the Compose demo. The tests run in the tour's order."""
+"""Follows docs/guides/start/tour.md on the Compose demo. The tests run in the tour's order."""
 
 from __future__ import annotations
 
@@ -162,7 +162,7 @@ def test_7_access(page):
 
 
 def test_8_commands(demo):
-    commands = re.findall(r"^warren .+", (BASE_DIR / "docs/tour.md").read_text(), re.MULTILINE)
+    commands = re.findall(r"^warren .+", (BASE_DIR / "docs/guides/start/tour.md").read_text(), re.MULTILINE)
     route, findings = (demo.compose("exec", "-T", "warren", *shlex.split(command)) for command in commands)
     assert "payments.capture" in route
     assert "mailer" in findings

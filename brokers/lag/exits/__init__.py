@@ -1,1 +1,1 @@
-"""Accounts for how messages leave each queue, and detects failing work. See docs/detection.md."""
+"""Accounts for how messages leave each queue, and detects failing work. See docs/reference/detection.md."""

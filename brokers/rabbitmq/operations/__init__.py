@@ -1,5 +1,5 @@
 """Operations that change a broker through the management API, such as declaring a queue.
 
 Each operation is an entry in `table.OPERATIONS`. Warren generates its forms, REST API, audit log entries and
-docs/parity.md from those entries.
+docs/reference/parity.md from those entries.
 """

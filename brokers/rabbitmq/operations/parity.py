@@ -1,4 +1,4 @@
-"""Generates docs/parity.md, which lists Warren's equivalents of management UI and rabbitmqadmin features."""
+"""Generates docs/reference/parity.md, which lists Warren's equivalents of management UI and rabbitmqadmin features."""
 
 # ruff: noqa: E501  # lines of a Markdown page
 from __future__ import annotations
@@ -91,20 +91,20 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 | Set and delete federation upstreams | *Cluster › Nodes › All operations*, and the API |
 | List and enable feature flags, list deprecated features in use | *Cluster* |
 | Runtime parameters | *Cluster › Nodes › All operations* |
-| Global parameters | *Cluster › Nodes › All operations*, or `rabbitmqadmin` [through Warren](gateway.md) |
+| Global parameters | *Cluster › Nodes › All operations*, or `rabbitmqadmin` [through Warren](../guides/integrate/gateway.md) |
 | Traces | Not included, because they write to files on the host |
 
 ## Charts and alerts
 
 | RabbitMQ | Warren |
 |---|---|
-| Charts of up to 24 hours, Grafana's RabbitMQ overview | *Dashboards › Charts* shows any [metric](measures.md) for up to a year |
-| The common Prometheus alert rules | [Built-in rules](alerts.md), each with a backtest |
+| Charts of up to 24 hours, Grafana's RabbitMQ overview | *Dashboards › Charts* shows any [metric](metrics.md) for up to a year |
+| The common Prometheus alert rules | [Built-in rules](../guides/alerts.md), each with a backtest |
 | Alert rules on shovels and federation links | Not included. A link that is down is [a problem](detection.md#shovels-and-federation), and notifies without a rule |
 
 ## Operations
 
-Each operation has a form and an [API endpoint](api.md#changing-a-broker), and is recorded in the audit log.
+Each operation has a form and an [API endpoint](../guides/integrate/api.md#changing-a-broker), and is recorded in the audit log.
 
 | Operation | Description | Can it be undone? |
 |---|---|---|

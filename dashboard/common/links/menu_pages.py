@@ -81,9 +81,19 @@ class Page:
         return f"{path}?{urlencode({'vhost': scope.vhost})}" if scope.vhost else path
 
 
-TIMELINE = Page("Timeline", "timeline", "broker_timeline", ("timeline_*",), keeps_filters=True, manual="timeline.html")
+TIMELINE = Page(
+    "Timeline",
+    "timeline",
+    "broker_timeline",
+    ("timeline_*",),
+    keeps_filters=True,
+    manual="guides/monitor/timeline.html",
+)
 OPEN_PROBLEMS = Page("Open", "problems", "broker_problems", ("problem", "problem_*"))
 RECOMMENDATIONS = Page(
-    "Recommendations", "recommendations", "broker_recommendations", manual="problems.html#recommendations"
+    "Recommendations",
+    "recommendations",
+    "broker_recommendations",
+    manual="guides/monitor/problems.html#recommendations",
 )
 ALERT_RULES = Page("Alert rules", "alert_rules", "broker_alert_rules", ("alert_rule*", "alert_templates"))

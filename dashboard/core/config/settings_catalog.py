@@ -1,4 +1,4 @@
-"""Every WARREN_* environment variable. `warren doctor` and docs/settings.md both use this catalog."""
+"""Every WARREN_* environment variable. `warren doctor` and docs/reference/settings.md both use this catalog."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Server": (
         Setting("WARREN_HOST WARREN_PORT", "Listening address and port", "127.0.0.1, 8000"),
         Setting(
-            "WARREN_BASE_PATH", "The [path that Warren is served under](running.md#under-a-path), such as `/warren`"
+            "WARREN_BASE_PATH",
+            "The [path that Warren is served under](../guides/deploy/running.md#under-a-path), such as `/warren`",
         ),
         Setting(
             "WARREN_ALLOWED_HOSTS",
@@ -35,7 +36,9 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting("WARREN_HTTPS", "Set to 1 behind an HTTPS proxy. Cookies are then sent over HTTPS only", "0"),
         Setting("WARREN_PROXIES", "Number of reverse proxies whose `X-Forwarded-For` header is trusted", "0"),
-        Setting("WARREN_LOG_FORMAT", "`text` or [`json`](infrastructure.md#write-json-logs)", "`text`"),
+        Setting(
+            "WARREN_LOG_FORMAT", "`text` or [`json`](../guides/deploy/infrastructure.md#write-json-logs)", "`text`"
+        ),
         Setting("WARREN_LOG_LEVEL", "`DEBUG`, `INFO`, `WARNING` or `ERROR`", "`INFO`"),
     ),
     "Storage": (
@@ -75,7 +78,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         Setting(
             "WARREN_REDIS_URL",
             "Redis URL for Celery, such as `redis://host:6379/0`. Use `rediss://` for "
-            "[TLS](infrastructure.md#use-redis-with-tls)",
+            "[TLS](../guides/deploy/infrastructure.md#use-redis-with-tls)",
             "Files in the data directory",
         ),
         Setting(
@@ -88,7 +91,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REDIS_SENTINELS",
-            "[Sentinels](infrastructure.md#use-redis-sentinel) as `host:port`, separated by spaces or commas. The "
+            "[Sentinels](../guides/deploy/infrastructure.md#use-redis-sentinel) as `host:port`, separated by spaces or commas. The "
             "host in `WARREN_REDIS_URL` is then the master's name",
         ),
         Setting("WARREN_REDIS_SENTINEL_PASSWORD", "Password for the Sentinels"),
@@ -101,19 +104,19 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_BROKER_CONFIG",
-            "A [JSON list of brokers](kubernetes.md#broker-configuration-without-helm) with any of their settings, "
+            "A [JSON list of brokers](../guides/deploy/kubernetes.md#broker-configuration-without-helm) with any of their settings, "
             "and credentials from files. Applied at every start, like `WARREN_BROKERS`",
         ),
         Setting(
             "WARREN_METRICS_QUEUES WARREN_METRICS_VHOSTS",
-            "Number of queues and vhosts per broker that [`/metrics`](prometheus.md) exports by default",
+            "Number of queues and vhosts per broker that [`/metrics`](../guides/integrate/prometheus.md) exports by default",
             "10, 50",
         ),
     ),
     "Notifications": (
         Setting(
             "WARREN_NOTIFY_NETWORKS",
-            "Private networks that [notifications](notifications.md) may be sent to, such as `10.20.0.0/16`",
+            "Private networks that [notifications](../guides/monitor/notifications.md) may be sent to, such as `10.20.0.0/16`",
         ),
         Setting(
             "WARREN_REMIND_HOURS",
@@ -122,13 +125,13 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_HEARTBEAT_URL",
-            "A URL that Warren calls every minute, so that you [notice if Warren is down](status.md#heartbeat)",
+            "A URL that Warren calls every minute, so that you [notice if Warren is down](../guides/deploy/status.md#heartbeat)",
         ),
     ),
     "Outbound proxy": (
         Setting(
             "WARREN_OUTBOUND_PROXY",
-            "The [proxy](infrastructure.md#outbound-proxy) for notifications, audit webhooks and identity providers: "
+            "The [proxy](../guides/deploy/infrastructure.md#outbound-proxy) for notifications, audit webhooks and identity providers: "
             "`http://user:password@host:port`",
         ),
         Setting(
@@ -137,7 +140,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         Setting(
             "WARREN_OUTBOUND_PROXY_DOMAINS",
             "Domains that webhooks and Alertmanager channels may use although Warren "
-            "[can't check their addresses](infrastructure.md#private-networks)",
+            "[can't check their addresses](../guides/deploy/infrastructure.md#private-networks)",
         ),
     ),
     "Sign-in": (
@@ -147,13 +150,13 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REQUIRE_SECOND_FACTOR",
-            "The lowest role that requires a [second factor](members.md#second-factor): `viewer`, `operator` or "
+            "The lowest role that requires a [second factor](../guides/secure/members.md#second-factor): `viewer`, `operator` or "
             "`administrator`",
             "Optional for everyone",
         ),
         Setting(
             "WARREN_SESSION_MAX_HOURS",
-            "Hours from sign-in until a [session](members.md#sessions) ends",
+            "Hours from sign-in until a [session](../guides/secure/members.md#sessions) ends",
             "336 (14 days)",
         ),
         Setting(
@@ -170,7 +173,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "OpenID Connect": (
         Setting(
             "WARREN_OIDC_DISCOVERY_URL",
-            "Enables [single sign-on](sso.md#set-up-openid-connect): the discovery URL or the issuer. HTTPS is "
+            "Enables [single sign-on](../guides/secure/sso.md#set-up-openid-connect): the discovery URL or the issuer. HTTPS is "
             "required, except on localhost",
         ),
         Setting("WARREN_OIDC_CLIENT_ID WARREN_OIDC_CLIENT_SECRET", "The client's credentials"),
@@ -205,7 +208,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Trusted proxy": (
         Setting(
             "WARREN_PROXY_AUTH_NETWORKS",
-            "Enables [sign-in through a proxy](sso.md#trusted-proxy) at these IP addresses or networks",
+            "Enables [sign-in through a proxy](../guides/secure/sso.md#trusted-proxy) at these IP addresses or networks",
         ),
         Setting(
             "WARREN_PROXY_AUTH_USER_HEADER",
@@ -220,7 +223,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Audit log": (
         Setting(
             "WARREN_AUDIT_FORWARD",
-            "Where the audit log is [forwarded](audit.md#forwarding): `stdout`, `syslog://host:port`, "
+            "Where the audit log is [forwarded](../guides/secure/audit.md#forwarding): `stdout`, `syslog://host:port`, "
             "`syslog+tls://host:port` or a webhook URL",
         ),
         Setting("WARREN_AUDIT_FORWARD_AUTHORIZATION", "The webhook's `Authorization` header, such as `Bearer abc123`"),
@@ -237,7 +240,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Command line": (
         Setting(
             "WARREN_URL WARREN_TOKEN",
-            "The URL of a remote Warren and an API token, for the [command line](command-line.md)",
+            "The URL of a remote Warren and an API token, for the [command line](../guides/integrate/command-line.md)",
             "The local database",
         ),
     ),

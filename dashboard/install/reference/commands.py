@@ -13,7 +13,9 @@ from dashboard.integrations.cli.arguments import PARSERS
 
 
 def render_command_reference() -> str:
-    blocks = ["`warren COMMAND --help` prints the same information. See also [Command line](../command-line.md)."]
+    blocks = [
+        "`warren COMMAND --help` prints the same information. See also [Command line](../guides/integrate/command-line.md)."
+    ]
     for heading, names in COMMANDS.items():
         blocks.append(f"## {heading}")
         for name, summary in names.items():

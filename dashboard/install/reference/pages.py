@@ -14,9 +14,9 @@ from dashboard.install.reference.settings import render_settings_reference
 PAGES: dict[str, Callable[[], str]] = {
     "docker/compose.settings.yaml": render_compose_settings,
     "docker/helm/warren/files/settings.yaml": render_chart_settings,
-    "docs/measures.md": document.render_metrics_page,
-    "docs/parity.md": parity.render_feature_comparison_page,
+    "docs/reference/metrics.md": document.render_metrics_page,
+    "docs/reference/parity.md": parity.render_feature_comparison_page,
     "docs/reference/api.md": render_endpoint_reference,
     "docs/reference/commands.md": render_command_reference,
-    "docs/settings.md": render_settings_reference,
+    "docs/reference/settings.md": render_settings_reference,
 }

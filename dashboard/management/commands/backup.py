@@ -23,7 +23,7 @@ from dashboard.management.base import WarrenCommand
 class Command(WarrenCommand):
     help = (
         "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
-        "running. Encryption keys are not included: store them separately (see docs/backup.md)."
+        "running. Encryption keys are not included: store them separately (see docs/guides/deploy/backup.md)."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:

@@ -1,6 +1,6 @@
 """The WebSocket at /ws/live: authentication, subscriptions and sending updates.
 
-The protocol is described in docs/architecture.md. Invalid input gets an error message, never a traceback.
+The protocol is described in docs/design/architecture.md. Invalid input gets an error message, never a traceback.
 """
 
 from __future__ import annotations

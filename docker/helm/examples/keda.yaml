@@ -1,5 +1,5 @@
 # Scales the Deployment order-worker on the consumer lag of the queue orders.new.
-# Prometheus must select the queue in its scrapes: see docs/prometheus.md.
+# Prometheus must select the queue in its scrapes: see docs/guides/integrate/prometheus.md.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

@@ -1,4 +1,4 @@
-# See docs/kubernetes.md. All Secrets must exist in the release's namespace; the chart doesn't create any.
+# See docs/guides/deploy/kubernetes.md. All Secrets must exist in the release's namespace; the chart doesn't create any.
 
 image:
   # Build docker/Dockerfile and push the image to your registry. If empty, the nodes must have an image named warren.
@@ -61,7 +61,7 @@ redis:
   existingSecret: ""
   key: url
 
-# Any other setting from docs/settings.md, such as WARREN_LOG_FORMAT: json.
+# Any other setting from docs/reference/settings.md, such as WARREN_LOG_FORMAT: json.
 settings: {}
 # Settings from Secrets, mounted as files, such as WARREN_OIDC_CLIENT_SECRET: {name: oidc, key: client-secret}.
 # A setting that expects a path, such as WARREN_REDIS_CA_FILE, gets the path of the mounted key.

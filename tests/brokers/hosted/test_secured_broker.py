@@ -68,7 +68,7 @@ def check_oauth(secured: SecuredBroker) -> None:
 
 
 def check_topic_scopes(secured: SecuredBroker) -> None:
-    documented = re.search(r"\| Manage \| `(.*)`", (BASE_DIR / "docs" / "brokers.md").read_text())[1]
+    documented = re.search(r"\| Manage \| `(.*)`", (BASE_DIR / "docs/guides/start/brokers.md").read_text())[1]
     features = {"Publish", "Replay", "Queues, exchanges and bindings"}
     api, shop = make_api_client(make_user("ada", Role.ADMINISTRATOR)), Shop(secured.broker, "/")
     shop.dead_letter([b"1", b"2"])

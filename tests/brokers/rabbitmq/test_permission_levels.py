@@ -238,7 +238,10 @@ def test_refusals_name_the_permission_and_the_vhost(broker: TestBroker, vhost: s
 
 
 def test_form_and_docs_show_the_permission_table(client: Client) -> None:
-    assert permission_levels.render_levels_as_markdown() in (Path(__file__).parents[3] / "docs/brokers.md").read_text()
+    assert (
+        permission_levels.render_levels_as_markdown()
+        in (Path(__file__).parents[3] / "docs/guides/start/brokers.md").read_text()
+    )
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     page = unescape(read_html(client.get("/settings/brokers/add")))
     assert all(level.user_creation_script in page for level in LEVELS)

@@ -37,7 +37,9 @@ from tests.support.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 MINE, SECRET = "s=ready:queue:1:mine:orders", "s=ready:queue:1:secret-vhost:secret-queue"
-EXAMPLE = (Path(__file__).parents[3] / "docs/charts.md").read_text().split("```yaml\n")[1].split("```")[0]
+EXAMPLE = (
+    (Path(__file__).parents[3] / "docs/guides/monitor/charts.md").read_text().split("```yaml\n")[1].split("```")[0]
+)
 
 
 @pytest.fixture(autouse=True)

@@ -1,4 +1,4 @@
-// Live updates over one WebSocket per tab. See docs/architecture.md for the protocol. Every element with `data-topic`
+// Live updates over one WebSocket per tab. See docs/design/architecture.md for the protocol. Every element with `data-topic`
 // gets a subscription. Frames are applied once per animation frame and only then acknowledged, so that a slow browser
 // receives the latest data instead of a backlog.
 //
