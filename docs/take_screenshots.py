@@ -64,7 +64,7 @@ def save(page: Page, name: str, wait_for: str) -> None:
 
 
 def take_all(page: Page) -> None:
-    """Follow the steps of docs/guides/start/tour.md. Nothing here changes the broker's configuration or removes a message."""
+    """Follow the tour. Nothing here changes the broker's configuration or removes a message."""
     page.goto(f"{BROKER}?range=15m")
     # The number of problems varies, so fit the height to the charts and their legends.
     charts = page.get_by_role("region", name="Publisher confirms chart")

@@ -1,6 +1,7 @@
 """The registry of every metric that pages, charts, the API, exports and alert rules can use.
 
-It covers stored gauges, counters and states, rates, and derived metrics. docs/reference/metrics.md is generated from it.
+It covers stored gauges, counters and states, rates, and derived metrics. docs/reference/metrics.md is generated from
+it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Defines the recommended permission levels for Warren's RabbitMQ user, and the features each enables.
 
-The levels are shown in the broker form, the connection test and docs/guides/start/brokers.md. To regenerate that part of the docs,
-run `python -m brokers.rabbitmq.permission_levels`.
+The levels are shown in the broker form, the connection test and docs/guides/start/brokers.md. To regenerate that part
+of the docs, run `python -m brokers.rabbitmq.permission_levels`.
 """
 
 from __future__ import annotations

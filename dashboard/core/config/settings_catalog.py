@@ -91,7 +91,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REDIS_SENTINELS",
-            "[Sentinels](../guides/deploy/infrastructure.md#use-redis-sentinel) as `host:port`, separated by spaces or commas. The "
+            "[Sentinels](../guides/deploy/infrastructure.md#use-redis-sentinel) as `host:port`, separated by spaces "
+            "or commas. The "
             "host in `WARREN_REDIS_URL` is then the master's name",
         ),
         Setting("WARREN_REDIS_SENTINEL_PASSWORD", "Password for the Sentinels"),
@@ -104,19 +105,22 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_BROKER_CONFIG",
-            "A [JSON list of brokers](../guides/deploy/kubernetes.md#broker-configuration-without-helm) with any of their settings, "
+            "A [JSON list of brokers](../guides/deploy/kubernetes.md#broker-configuration-without-helm) with any of "
+            "their settings, "
             "and credentials from files. Applied at every start, like `WARREN_BROKERS`",
         ),
         Setting(
             "WARREN_METRICS_QUEUES WARREN_METRICS_VHOSTS",
-            "Number of queues and vhosts per broker that [`/metrics`](../guides/integrate/prometheus.md) exports by default",
+            "Number of queues and vhosts per broker that [`/metrics`](../guides/integrate/prometheus.md) exports by "
+            "default",
             "10, 50",
         ),
     ),
     "Notifications": (
         Setting(
             "WARREN_NOTIFY_NETWORKS",
-            "Private networks that [notifications](../guides/monitor/notifications.md) may be sent to, such as `10.20.0.0/16`",
+            "Private networks that [notifications](../guides/monitor/notifications.md) may be sent to, such as "
+            "`10.20.0.0/16`",
         ),
         Setting(
             "WARREN_REMIND_HOURS",
@@ -125,13 +129,15 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_HEARTBEAT_URL",
-            "A URL that Warren calls every minute, so that you [notice if Warren is down](../guides/deploy/status.md#heartbeat)",
+            "A URL that Warren calls every minute, so that you [notice if Warren is "
+            "down](../guides/deploy/status.md#heartbeat)",
         ),
     ),
     "Outbound proxy": (
         Setting(
             "WARREN_OUTBOUND_PROXY",
-            "The [proxy](../guides/deploy/infrastructure.md#outbound-proxy) for notifications, audit webhooks and identity providers: "
+            "The [proxy](../guides/deploy/infrastructure.md#outbound-proxy) for notifications, audit webhooks and "
+            "identity providers: "
             "`http://user:password@host:port`",
         ),
         Setting(
@@ -150,7 +156,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REQUIRE_SECOND_FACTOR",
-            "The lowest role that requires a [second factor](../guides/secure/members.md#second-factor): `viewer`, `operator` or "
+            "The lowest role that requires a [second factor](../guides/secure/members.md#second-factor): `viewer`, "
+            "`operator` or "
             "`administrator`",
             "Optional for everyone",
         ),
@@ -173,7 +180,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "OpenID Connect": (
         Setting(
             "WARREN_OIDC_DISCOVERY_URL",
-            "Enables [single sign-on](../guides/secure/sso.md#set-up-openid-connect): the discovery URL or the issuer. HTTPS is "
+            "Enables [single sign-on](../guides/secure/sso.md#set-up-openid-connect): the discovery URL or the "
+            "issuer. HTTPS is "
             "required, except on localhost",
         ),
         Setting("WARREN_OIDC_CLIENT_ID WARREN_OIDC_CLIENT_SECRET", "The client's credentials"),
@@ -208,7 +216,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Trusted proxy": (
         Setting(
             "WARREN_PROXY_AUTH_NETWORKS",
-            "Enables [sign-in through a proxy](../guides/secure/sso.md#trusted-proxy) at these IP addresses or networks",
+            "Enables [sign-in through a proxy](../guides/secure/sso.md#trusted-proxy) at these IP addresses or "
+            "networks",
         ),
         Setting(
             "WARREN_PROXY_AUTH_USER_HEADER",

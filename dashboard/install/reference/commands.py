@@ -14,7 +14,8 @@ from dashboard.integrations.cli.arguments import PARSERS
 
 def render_command_reference() -> str:
     blocks = [
-        "`warren COMMAND --help` prints the same information. See also [Command line](../guides/integrate/command-line.md)."
+        "`warren COMMAND --help` prints the same information. See also [Command "
+        "line](../guides/integrate/command-line.md)."
     ]
     for heading, names in COMMANDS.items():
         blocks.append(f"## {heading}")

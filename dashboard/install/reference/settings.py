@@ -8,7 +8,8 @@ from dashboard.install.reference.markdown import render_page, render_table
 _INTRODUCTION = """\
 Warren reads its settings from environment variables.
 
-- To [read a value from a file](../guides/deploy/infrastructure.md#read-secrets-from-files), add `_FILE` to the variable's name.
+- To [read a value from a file](../guides/deploy/infrastructure.md#read-secrets-from-files), add `_FILE` to the
+  variable's name.
 - In URLs, percent-encode special characters in passwords: `%40` for `@`, `%2F` for `/`, `%23` for `#`, `%25` for `%`.
 - Warren ignores the variables that Kubernetes sets for a Service, such as `WARREN_PORT=tcp://…`."""
 
