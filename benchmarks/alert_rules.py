@@ -58,10 +58,10 @@ def run(options: argparse.Namespace) -> None:
 
 
 def _create_broker(name: str, queues: int):
+    from brokers.metrics.series.metrics import Kind
     from brokers.registry import slots
     from brokers.registry.models import Broker
     from brokers.registry.slots import ObjectName
-    from brokers.series.metrics import Kind
 
     broker = Broker.objects.create(name=name, management_url="http://127.0.0.1:9")
     names = [ObjectName(f"vhost-{number % 20}", f"team{number % 50}.queue-{number}") for number in range(queues)]
@@ -74,10 +74,10 @@ def _measure_evaluation(folder: str, queues: int, rules: int, polls: int, has_wi
     call_command("migrate", verbosity=0)
     from brokers.alerts.evaluate import evaluate_rules
     from brokers.alerts.models import Alert, Rule
+    from brokers.metrics.series import store
+    from brokers.metrics.series.codec import Snapshot, Table
+    from brokers.metrics.series.metrics import Kind
     from brokers.registry.slots import ObjectIndex
-    from brokers.series import store
-    from brokers.series.codec import Snapshot, Table
-    from brokers.series.metrics import Kind
 
     broker = _create_broker("live", queues)
     Rule.objects.bulk_create(
@@ -125,8 +125,8 @@ def _measure_backtest(queues: int, days: int, cadence_ms: int) -> None:
     from brokers.alerts.backtest import run_backtest
     from brokers.alerts.compiled_rule import compile_rule
     from brokers.alerts.document import RuleDocument, document_to_rule
+    from brokers.metrics.series import store, upkeep
     from brokers.registry.slots import ObjectIndex
-    from brokers.series import store, upkeep
 
     broker = _create_broker("past", queues)
     end_ms = time.time_ns() // 1_000_000

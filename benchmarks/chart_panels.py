@@ -19,9 +19,9 @@ from django.urls import reverse
 
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.synthetic import SyntheticQueues, generate_snapshots
-from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
-from brokers.series.levels import Level
-from brokers.series.metrics import RATES, Kind
+from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import RATES, Kind
 
 # Warren's models can be imported only after Django is set up.
 
@@ -51,10 +51,10 @@ def run(options: argparse.Namespace) -> None:
 
 def store_week(queues: SyntheticQueues) -> int:
     """Store rollups for a week and every poll of the last 87 minutes. Return the broker's ID."""
+    from brokers.metrics.series.generated import write_synthetic_history
+    from brokers.metrics.series.store import save_snapshot
+    from brokers.metrics.series.upkeep import maintain_history
     from brokers.registry.slots import ObjectName, assign_object_ids
-    from brokers.series.generated import write_synthetic_history
-    from brokers.series.store import save_snapshot
-    from brokers.series.upkeep import maintain_history
     from tests.support.builders import make_broker
 
     broker = make_broker("large")
@@ -78,8 +78,8 @@ def store_week(queues: SyntheticQueues) -> int:
 
 
 def measure_panels(broker_id: int, queues: SyntheticQueues) -> None:
-    from brokers.series.latest_snapshot import get_latest_snapshot
-    from brokers.series.store import save_snapshot
+    from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+    from brokers.metrics.series.store import save_snapshot
 
     get_latest_snapshot(broker_id)
     reverse("pages:charts")

@@ -40,7 +40,7 @@ def run(options: argparse.Namespace) -> None:
 def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests: int) -> None:
     from django.test import Client
 
-    from brokers.content.models import MaskingRule
+    from brokers.messages.content.models import MaskingRule
     from brokers.messages.peeking import peek_queue
     from brokers.messages.scans.selection import Selection
     from dashboard.accounts.models import Role

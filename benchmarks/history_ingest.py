@@ -12,7 +12,7 @@ from django.db.models import Sum
 
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.synthetic import SyntheticQueues, generate_snapshots
-from brokers.series.codec import Snapshot
+from brokers.metrics.series.codec import Snapshot
 from tests.support.simulated_snapshots import SnapshotSimulator
 
 # Poll intervals by kind of traffic. 10% of the queues are active in sparse traffic, and 30% in mixed traffic.
@@ -45,10 +45,10 @@ def measure_ingest(objects: int, hours: float, traffic: str) -> list[Row]:
 
 
 def _store_snapshots(snapshots: Iterator[Snapshot], polls: int, poll_ms: int) -> list[Row]:
+    from brokers.metrics.series import retention, store, upkeep
+    from brokers.metrics.series.levels import Level
+    from brokers.metrics.series.models import Span
     from brokers.registry.models import Broker
-    from brokers.series import retention, store, upkeep
-    from brokers.series.levels import Level
-    from brokers.series.models import Span
 
     broker_id = Broker.objects.create(name="simulated", management_url="http://127.0.0.1:9", paused=True).id
     kept = retention.Retention(raw_h=24, minute_d=1, ten_minutes_d=3, hour_d=3)

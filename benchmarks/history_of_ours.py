@@ -26,13 +26,13 @@ def fill_history() -> dict[str, Any]:
     from django.core.management import call_command
     from django.db import transaction
 
+    from brokers.metrics.series import upkeep
+    from brokers.metrics.series.codec import Snapshot, Table, encode_snapshot
+    from brokers.metrics.series.metrics import Kind
+    from brokers.metrics.series.models import Snapshot as StoredSnapshot
     from brokers.registry import slots
     from brokers.registry.models import Broker
     from brokers.registry.slots import ObjectName
-    from brokers.series import upkeep
-    from brokers.series.codec import Snapshot, Table, encode_snapshot
-    from brokers.series.metrics import Kind
-    from brokers.series.models import Snapshot as StoredSnapshot
 
     call_command("migrate", verbosity=0)
     import numpy as np
@@ -74,11 +74,11 @@ def measure_size() -> dict[str, Any]:
     from django.db.models import Count, Sum
     from django.db.models.functions import Length
 
+    from brokers.metrics.series import compact
+    from brokers.metrics.series.levels import Level, get_window_start
+    from brokers.metrics.series.models import Snapshot as StoredSnapshot
+    from brokers.metrics.series.models import Span
     from brokers.registry.models import Broker
-    from brokers.series import compact
-    from brokers.series.levels import Level, get_window_start
-    from brokers.series.models import Snapshot as StoredSnapshot
-    from brokers.series.models import Span
 
     sizes: dict[str, Any] = {}
     for broker in Broker.objects.all():
@@ -99,8 +99,8 @@ def measure_size() -> dict[str, Any]:
 
 def measure_merged_size() -> dict[str, Any]:
     """Merge the newest raw spans, as upkeep would within two hours, and measure."""
+    from brokers.metrics.series import merge, spans
     from brokers.registry.models import Broker
-    from brokers.series import merge, spans
 
     for broker in Broker.objects.all():
         for start_ms, end_ms in merge.iter_mergeable_ranges(spans.list_history_periods(broker.pk, 0, 2**62), 2**62):
@@ -111,8 +111,8 @@ def measure_merged_size() -> dict[str, Any]:
 def time_reads() -> dict[str, Any]:
     """Run each read several times, and return the best and median times in milliseconds."""
     from brokers.metrics import read as lag
+    from brokers.metrics.series.metrics import Kind
     from brokers.registry.models import Broker
-    from brokers.series.metrics import Kind
 
     def time_read(work: Callable[[], Any], count: Callable[[Any], int], times: int = 7) -> dict[str, float]:
         work()

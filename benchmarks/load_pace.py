@@ -13,9 +13,9 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 
 from benchmarks.probe_broker import temporary_vhost
-from brokers.probe.load import processes
-from brokers.probe.load.settings import LoadTestSettings
-from brokers.probe.load.tally import ClientCounters, compute_histogram_buckets
+from brokers.cluster.probe.load import processes
+from brokers.cluster.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe.load.tally import ClientCounters, compute_histogram_buckets
 from tests.support.brokers import TestBroker
 
 QUEUE = "plain"

@@ -87,8 +87,8 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
     django.setup()
     from django.core.management import call_command
 
-    from brokers.collect import claims, poll
-    from brokers.collect.models import PollState
+    from brokers.polling import claims, poll
+    from brokers.polling.models import PollState
     from brokers.registry import services
 
     call_command("migrate", verbosity=0)

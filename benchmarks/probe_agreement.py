@@ -19,8 +19,8 @@ import amqp
 from pika import BasicProperties
 
 from benchmarks.probe_broker import temporary_vhost
-from brokers.probe import flow
-from brokers.probe.step_statistics import compute_percentile
+from brokers.cluster.probe import flow
+from brokers.cluster.probe.step_statistics import compute_percentile
 from brokers.rabbitmq.amqp.address import Address
 from tests.support.brokers import TestBroker
 

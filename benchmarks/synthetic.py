@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
 
 # Fractions of the queues that are always busy and occasionally busy. The rest are idle.
 BUSY, MODERATE = 0.1, 0.2

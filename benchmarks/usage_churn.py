@@ -26,9 +26,9 @@ import psutil
 
 from benchmarks import cpu
 from benchmarks.apart import working_folder
+from brokers.access.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.fields import Field, encode_table
-from brokers.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, start_dashboard

@@ -70,14 +70,14 @@ def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
 
 def _plan_requests(broker: TestBroker, queues: int) -> tuple[dict[str, int], float]:
     """Return the interval in milliseconds of each of Warren's requests, by path and query, and the estimated load."""
-    from brokers.by_broker import clear_broker_caches
-    from brokers.clock import now_ms
-    from brokers.collect.definitions.fetch import fetch_definitions
-    from brokers.collect.fetching.capabilities import get_or_detect_capabilities
-    from brokers.collect.fetching.scrape import scrape_broker
-    from brokers.collect.models import PollState
-    from brokers.collect.pacing.plan import build_poll_plan
-    from brokers.collect.pacing.poll_schedule import Tier
+    from brokers.core.by_broker import clear_broker_caches
+    from brokers.core.clock import now_ms
+    from brokers.polling.definitions.fetch import fetch_definitions
+    from brokers.polling.fetching.capabilities import get_or_detect_capabilities
+    from brokers.polling.fetching.scrape import scrape_broker
+    from brokers.polling.models import PollState
+    from brokers.polling.pacing.plan import build_poll_plan
+    from brokers.polling.pacing.poll_schedule import Tier
     from brokers.registry.connections import get_http_clients
     from brokers.registry.credentials import Secrets, encrypt_secrets
     from brokers.registry.models import Broker

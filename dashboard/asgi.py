@@ -23,7 +23,7 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
 django.setup(set_prefix=False)
 
-from brokers.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
+from brokers.core.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
 from dashboard.core.config.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
 from dashboard.core.config.heap import release_unused_memory  # noqa: E402
 from dashboard.core.config.keys.processes import KeyReporter  # noqa: E402

@@ -12,8 +12,8 @@ from typing import Any
 import django
 from celery import beat
 
-from brokers import clock
-from brokers.periodic.task import LONGEST_BEAT_S, PeriodicTask
+from brokers.core import clock
+from brokers.jobs.periodic.task import LONGEST_BEAT_S, PeriodicTask
 from dashboard.install.checks.monitor import record_loop
 from dashboard.schedule import HEARTBEAT, TASKS
 
@@ -21,7 +21,7 @@ django.setup()
 
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
 
-from brokers.periodic.runner import is_task_due  # noqa: E402 - as above
+from brokers.jobs.periodic.runner import is_task_due  # noqa: E402 - as above
 
 logger = logging.getLogger(__name__)
 

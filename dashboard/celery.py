@@ -16,8 +16,8 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from kombu.transport import TRANSPORT_ALIASES
 
-from brokers.decoders import warm_up_msgspec_decoders
-from brokers.periodic.task import DEFAULT_QUEUE, PeriodicTask
+from brokers.core.decoders import warm_up_msgspec_decoders
+from brokers.jobs.periodic.task import DEFAULT_QUEUE, PeriodicTask
 from dashboard.core.config.data_folder import describe_unusable_folder
 from dashboard.core.config.heap import release_unused_memory
 from dashboard.install.checks.monitor import MonitorStep, start_monitoring
@@ -54,7 +54,7 @@ def _build_transport_options() -> dict[str, Any]:
 
 def _register_task(task: PeriodicTask) -> None:
     def run(*arguments: Any) -> None:
-        from brokers.periodic.runner import run_task  # noqa: PLC0415 - models can be imported only now
+        from brokers.jobs.periodic.runner import run_task  # noqa: PLC0415 - models can be imported only now
 
         run_task(task, *arguments)
 

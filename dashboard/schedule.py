@@ -7,26 +7,26 @@ from __future__ import annotations
 
 from functools import partial
 
-from brokers.collect import DEFINITIONS_TASK, POLL_TASK
 from brokers.jobs import QUEUE
-from brokers.notifications.schedule import DELIVER, TRACK
-from brokers.periodic.task import DEFAULT_QUEUE, PeriodicTask
+from brokers.jobs.periodic.task import DEFAULT_QUEUE, PeriodicTask
+from brokers.polling import DEFINITIONS_TASK, POLL_TASK
+from brokers.problems.notifications.schedule import DELIVER, TRACK
 
 # The path from a poll to a notification needs no task lease. Each broker and each notification has its own lease, and
 # the other steps are safe to run concurrently.
 DISPATCH = PeriodicTask(
     name="brokers.collect.tasks.dispatch",
     label="Poll scheduling",
-    run="brokers.collect.tasks.dispatch",
+    run="brokers.polling.tasks.dispatch",
     interval_s=0.5,
     limit_s=30,
-    is_due="brokers.collect.due_check.is_anything_due",
+    is_due="brokers.polling.due_check.is_anything_due",
     lease=False,
 )
 POLL = PeriodicTask(
     name=POLL_TASK,
     label="Polling",
-    run="brokers.problem_tasks.poll",
+    run="brokers.problems.tasks.poll",
     interval_s=None,
     limit_s=30,
     lease=False,
@@ -35,7 +35,7 @@ POLL = PeriodicTask(
 DEFINITIONS = PeriodicTask(
     name=DEFINITIONS_TASK,
     label="Definitions refresh",
-    run="brokers.collect.tasks.definitions",
+    run="brokers.polling.tasks.definitions",
     interval_s=None,
     limit_s=120,
     lease=False,
@@ -53,9 +53,9 @@ OUTAGE_ALERTS = PeriodicTask(
 NOTIFY = PeriodicTask(
     name="dashboard.notifying.tasks.notify",
     label="Notification creation",
-    run="brokers.notifications.tasks.create_and_deliver_notifications",
+    run="brokers.problems.notifications.tasks.create_and_deliver_notifications",
     interval_s=1,
-    is_due="brokers.notifications.due_check.has_pending_notifications",
+    is_due="brokers.problems.notifications.due_check.has_pending_notifications",
     lease=False,
     cpu_share=0.05,
     queue=QUEUE,
@@ -95,10 +95,10 @@ START_JOBS = PeriodicTask(
 HISTORY = PeriodicTask(
     name="brokers.series.tasks.keep_all",
     label="History maintenance",
-    run="brokers.series.upkeep.maintain_history",
+    run="brokers.metrics.series.upkeep.maintain_history",
     interval_s=60,
     limit_s=900,
-    brokers="brokers.periodic.status.list_broker_ids",
+    brokers="brokers.jobs.periodic.status.list_broker_ids",
     lease=False,
     threads=3,
     aliases=("brokers.series.tasks.keep",),
@@ -132,14 +132,14 @@ TASKS = (
     PeriodicTask(
         name="dashboard.problems.tasks.check",
         label="Advice and permission checks",
-        run="brokers.problem_tasks.check",
+        run="brokers.problems.tasks.check",
         interval_s=15,
         lease=False,
     ),
     PeriodicTask(
         name="dashboard.problems.tasks.check_urgent",
         label="Client checks",
-        run="brokers.problem_tasks.check_urgent",
+        run="brokers.problems.tasks.check_urgent",
         interval_s=15,
         lease=False,
         threads=4,
@@ -157,9 +157,9 @@ TASKS = (
     PeriodicTask(
         name="brokers.usage.tasks.start_listeners",
         label="Event listener startup",
-        run="brokers.usage.tasks.start_listeners",
+        run="brokers.access.usage.tasks.start_listeners",
         interval_s=2,
-        is_due="brokers.usage.due_check.has_listeners_to_start",
+        is_due="brokers.access.usage.due_check.has_listeners_to_start",
         lease=False,
         queue=QUEUE,
     ),
@@ -192,24 +192,24 @@ TASKS = (
     PeriodicTask(
         name="brokers.auto_scans.tasks.start_due_scans",
         label="Automatic scan scheduling",
-        run="brokers.auto_scans.scheduler.start_next_scan",
+        run="brokers.messages.auto_scans.scheduler.start_next_scan",
         interval_s=1,
-        brokers="brokers.auto_scans.due_check.list_due_broker_ids",
+        brokers="brokers.messages.auto_scans.due_check.list_due_broker_ids",
     ),
     PeriodicTask(
         name="brokers.auto_scans.tasks.start_collecting",
         label="Dead-letter collecting",
-        run="brokers.auto_scans.collecting.schedule.start_collecting",
+        run="brokers.messages.auto_scans.collecting.schedule.start_collecting",
         interval_s=1,
-        brokers="brokers.auto_scans.due_check.list_collecting_broker_ids",
+        brokers="brokers.messages.auto_scans.due_check.list_collecting_broker_ids",
     ),
     PeriodicTask(
         name="brokers.probe.tasks.probe_due",
         label="Scheduled flow probe",
-        run="brokers.probe.services.run_scheduled_probe",
+        run="brokers.cluster.probe.services.run_scheduled_probe",
         interval_s=5,
         limit_s=180,
-        brokers="brokers.probe.due_check.list_due_broker_ids",
+        brokers="brokers.cluster.probe.due_check.list_due_broker_ids",
         threads=12,
         queue=QUEUE,
     ),
@@ -226,7 +226,7 @@ TASKS = (
         run="brokers.topology.definition_backups.run_nightly_backup",
         interval_s=1800,
         limit_s=600,
-        brokers="brokers.periodic.status.list_broker_ids",
+        brokers="brokers.jobs.periodic.status.list_broker_ids",
         queue=QUEUE,
     ),
     _cleanup(
@@ -243,7 +243,7 @@ TASKS = (
     _cleanup(
         name="brokers.periodic.delete_unused_state",
         label="Cache and task status cleanup",
-        run="brokers.periodic.status.delete_unused_state",
+        run="brokers.jobs.periodic.status.delete_unused_state",
         interval_s=60,
         queue=DEFAULT_QUEUE,
     ),
@@ -274,10 +274,14 @@ TASKS = (
     _cleanup(name="brokers.alerts.tasks.tidy", label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
     _cleanup(name="brokers.jobs.tasks.tidy", label="Job cleanup", run="brokers.jobs.tasks.tidy"),
     _cleanup(
-        name="brokers.probe.tasks.tidy", label="Probe cleanup", run="brokers.probe.services.delete_old_probe_results"
+        name="brokers.probe.tasks.tidy",
+        label="Probe cleanup",
+        run="brokers.cluster.probe.services.delete_old_probe_results",
     ),
     _cleanup(
-        name="brokers.usage.tasks.delete_old_usage", label="Usage cleanup", run="brokers.usage.tasks.delete_old_usage"
+        name="brokers.usage.tasks.delete_old_usage",
+        label="Usage cleanup",
+        run="brokers.access.usage.tasks.delete_old_usage",
     ),
     _cleanup(
         name="dashboard.accounts.sessions.delete_expired",
@@ -292,7 +296,7 @@ TASKS = (
     _cleanup(
         name="dashboard.problems.tasks.delete_resolved",
         label="Problem cleanup",
-        run="brokers.problem_tasks.delete_resolved",
+        run="brokers.problems.tasks.delete_resolved",
     ),
     _cleanup(
         name="dashboard.timeline.tasks.delete_old_changes",

@@ -13,7 +13,7 @@ from django.contrib.messages import constants as message_levels
 from django.core.exceptions import ImproperlyConfigured
 
 from brokers.alerts.address_guard import Network, parse_networks
-from brokers.outbound_proxy.config import OutboundProxy, configure_proxy
+from brokers.core.outbound_proxy.config import OutboundProxy, configure_proxy
 from dashboard.core.config import environment as env
 from dashboard.core.config.audit_destination import Destination, parse_destination
 from dashboard.core.config.data_folder import DATABASE, FILES_DIR, get_data_dir
@@ -115,7 +115,7 @@ CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 # The origin for absolute links, or empty if it is unknown. reverse() adds the base path.
 # Notifications use brokers.alerts.public_url instead.
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
-# See brokers.notifications.changes.
+# See brokers.problems.notifications.changes.
 RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_notification"
 
 INSTALLED_APPS = [
@@ -133,20 +133,20 @@ INSTALLED_APPS = [
     "allauth.mfa",
     "allauth.socialaccount",
     "brokers.registry",
-    "brokers.periodic",
-    "brokers.series",
-    "brokers.collect",
+    "brokers.jobs.periodic",
+    "brokers.metrics.series",
+    "brokers.polling",
     "brokers.jobs",
-    "brokers.content",
+    "brokers.messages.content",
     "brokers.messages",
-    "brokers.probe",
+    "brokers.cluster.probe",
     "brokers.topology",
-    "brokers.usage",
+    "brokers.access.usage",
     "brokers.access",
-    "brokers.reviews",
-    "brokers.auto_scans",
-    "brokers.health",
-    "brokers.problems",
+    "brokers.access.reviews",
+    "brokers.messages.auto_scans",
+    "brokers.findings.health",
+    "brokers.findings",
     "brokers.alerts",
     "brokers.teams",
     "dashboard",

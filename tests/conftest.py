@@ -15,8 +15,8 @@ from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
 
-from brokers import by_broker
-from brokers.series import snapshots
+from brokers.core import by_broker
+from brokers.metrics.series import snapshots
 from dashboard.accounts.api import streaming
 from dashboard.charts.queries import series as chart_series
 from tests.support import brokers, only_here

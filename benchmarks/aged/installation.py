@@ -19,21 +19,21 @@ from django.test import Client
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
-import brokers.clock
+import brokers.core.clock
 from benchmarks.aged import pages, query_work
 from benchmarks.aged.queues import insert_queues
 from benchmarks.aged.records import insert_records, insert_stored_messages
 from benchmarks.aged.rows import Past
 from brokers.access.models import Plan, Trial
+from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.alerts.models import Channel, Rule
-from brokers.auto_scans.models import AutoScanRule
-from brokers.collect import tasks
-from brokers.collect.claims import PollType, claim_poll
-from brokers.collect.models import PollState
+from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.metrics.series.models import Snapshot
+from brokers.polling import tasks
+from brokers.polling.claims import PollType, claim_poll
+from brokers.polling.models import PollState
 from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
-from brokers.reviews.lifecycle import NewReview, start_review
-from brokers.series.models import Snapshot
 from brokers.teams.models import Team
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role
@@ -48,9 +48,9 @@ _END_MS = 1_762_560_000_000
 
 class Installation:
     def __init__(self) -> None:
-        self._clock = brokers.clock.source = Clock()
+        self._clock = brokers.core.clock.source = Clock()
         self._clock.freeze(_END_MS)
-        timezone.now = brokers.clock.now
+        timezone.now = brokers.core.clock.now
         self._clients: dict[str, Client] = {}
         # Dispatched tasks stay in this installation's data folder.
         app.set_default()
@@ -65,7 +65,7 @@ class Installation:
         with transaction.atomic():
             for name in ("busy", "quiet"):
                 make_broker(name, username="warren")
-            Broker.objects.update(created_at=brokers.clock.now() - dt.timedelta(days=days))
+            Broker.objects.update(created_at=brokers.core.clock.now() - dt.timedelta(days=days))
             make_user("admin", Role.ADMINISTRATOR)
             make_user("tenant", (Role.OPERATOR, Broker.objects.get(pk=1), "/"))
             Channel.objects.create(name="hook", kind="webhook", fallback=True, problems=True, changed_ms=0)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from django.urls import URLPattern, URLResolver, get_resolver
 
 from benchmarks.aged.records import get_problem_key
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX
 
 _QUEUE = "vhost=%2F&name=app.1"

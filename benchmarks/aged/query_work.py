@@ -16,7 +16,7 @@ from django.db.backends.utils import CursorWrapper
 # SQLite reports the steps of its virtual machine. Reading and rejecting a row takes about this many.
 _STEPS_PER_ROW = 5
 _ROWS_PER_REPORT = 20
-_HELPERS = ("brokers.batch_delete", "brokers.large_tables", "brokers.leases", "dashboard.core.batch")
+_HELPERS = ("brokers.core.batch_delete", "brokers.core.large_tables", "brokers.core.leases", "dashboard.core.batch")
 
 Queries = dict[str, list[tuple[str, Any]]]
 

@@ -7,15 +7,15 @@ from django.db import connection
 
 from benchmarks.aged.cluster import LASTING_QUEUES, get_queue_name
 from benchmarks.aged.rows import FULL_DAYS, TIME, Past, Sql
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.metrics.series.blocks import GROUP
+from brokers.metrics.series.generated import Objects, get_sample_interval_ms, write_synthetic_window
+from brokers.metrics.series.levels import MERGED_WINDOW_MS, Level
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Span
+from brokers.metrics.series.retention import Retention
 from brokers.registry.models import Broker, BrokerObject, ObjectRevision
 from brokers.registry.slots import ObjectName, assign_object_ids
-from brokers.series.blocks import GROUP
-from brokers.series.generated import Objects, get_sample_interval_ms, write_synthetic_window
-from brokers.series.levels import MERGED_WINDOW_MS, Level
-from brokers.series.metrics import Kind
-from brokers.series.models import Span
-from brokers.series.retention import Retention
 
 # Long enough to be kept for the whole retention.
 _LIFE_MS = 2 * HOUR_MS

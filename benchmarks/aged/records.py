@@ -5,22 +5,22 @@ from __future__ import annotations
 from benchmarks.aged.cluster import LASTING_QUEUES, get_queue_name
 from benchmarks.aged.rows import ID, TIME, Past, Sql, cycle
 from brokers.access.models import AccessChange, Plan, PlanStep
+from brokers.access.usage.models import CoveredPeriod, Observation
 from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient, Silence
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
-from brokers.collect.models import BrokerEvent
+from brokers.cluster.probe.models import ProbeRound
+from brokers.findings.faults import BACKLOG, ProblemIdentity
+from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job
 from brokers.messages.archive.segments import write_segments
 from brokers.messages.archive_storage import insert_messages
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
 from brokers.messages.undo.copies import KEPT_MS
-from brokers.probe.models import ProbeRound
-from brokers.problems.faults import BACKLOG, ProblemIdentity
-from brokers.problems.models import Occurrence
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
-from brokers.usage.models import CoveredPeriod, Observation
 from dashboard.accounts.models import AuditEntry, AuditStep
 from dashboard.audit_log.models import AuditChange
 

@@ -8,7 +8,7 @@ from django.core.management.color import no_style
 from django.db import connection
 from django.db.models import Field, Model
 
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.core.clock import DAY_MS, HOUR_MS
 
 FULL_DAYS = 400
 

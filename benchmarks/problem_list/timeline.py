@@ -21,9 +21,9 @@ def measure_timeline(queues: int, events: int) -> list[Result]:
 
 
 def _measure_recording(broker: Broker, count: int) -> Result:
-    from brokers.clock import now_ms
-    from brokers.collect.definitions.fetch import BrokerDefinitions
-    from brokers.collect.definitions.object_details import convert_definitions_to_object_details
+    from brokers.core.clock import now_ms
+    from brokers.polling.definitions.fetch import BrokerDefinitions
+    from brokers.polling.definitions.object_details import convert_definitions_to_object_details
     from brokers.rabbitmq.structs import Binding, Consumer, Exchange, Queue, QueueRef, Vhost
     from brokers.timeline.recorder import record_changes
 
@@ -46,8 +46,8 @@ def _measure_recording(broker: Broker, count: int) -> Result:
 
 
 def _measure_reading(broker: Broker, queues: int, count: int) -> None:
-    from brokers.clock import now_ms
-    from brokers.series.metrics import Kind
+    from brokers.core.clock import now_ms
+    from brokers.metrics.series.metrics import Kind
     from brokers.timeline.models import AffectedObject, ObservedChange
     from dashboard.accounts.models import AuditEntry
     from dashboard.accounts.rights import Rights, Role, Scope

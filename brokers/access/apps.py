@@ -10,7 +10,7 @@ class AccessConfig(AppConfig):
     def ready(self) -> None:
         """Connect the signal handlers that record access changes and their authors."""
         from brokers.access import authors, jobs  # noqa: PLC0415 - models are there only now
-        from brokers.usage.authors import authors_stored  # noqa: PLC0415
+        from brokers.access.usage.authors import authors_stored  # noqa: PLC0415
 
         jobs.connect_signals()
         authors_stored.connect(authors.record_access_change_authors, dispatch_uid="access")

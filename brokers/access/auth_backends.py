@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 
 _BACKENDS = {
     "rabbitmq_auth_backend_oauth2": "OAuth 2",

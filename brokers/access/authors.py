@@ -6,7 +6,12 @@ from typing import Any, Final
 
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
-from brokers.usage.authors import AuthorLookup, describe_authors, has_recorded_who_made_changes, hash_object_identity
+from brokers.access.usage.authors import (
+    AuthorLookup,
+    describe_authors,
+    has_recorded_who_made_changes,
+    hash_object_identity,
+)
 
 _MAX_CHANGES: Final = 2_000
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from brokers import clock
 from brokers.access import history
 from brokers.access.definitions import build_admin_tag_required_error
 from brokers.access.models import AccessSeen
 from brokers.access.state import fetch_records
-from brokers.clock import DAY_MS
-from brokers.periodic.parts import run_part
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.jobs.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_management_user_client

@@ -8,12 +8,12 @@ from functools import cache, partial
 from typing import Final
 
 from brokers.access.queue_facts import QueueFacts
-from brokers.libraries.client_names import list_name_prefixes
+from brokers.core.severity import Severity
+from brokers.core.units.plurals import format_count_with_noun
+from brokers.rabbitmq.libraries.client_names import list_name_prefixes
 from brokers.rabbitmq.permissions.findings import AccessFinding, format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.reach import NameSet
-from brokers.severity import Severity
-from brokers.units.plurals import format_count_with_noun
 
 OTHER_EXCHANGES: Final = "other_exchanges"
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from brokers.access.files.read import FileUser, PermissionFile
+from brokers.core.severity import RANKS, Severity
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, format_name_list, offer_fix
 from brokers.rabbitmq.permissions.model import (
@@ -17,7 +18,6 @@ from brokers.rabbitmq.permissions.model import (
     TopicRow,
 )
 from brokers.rabbitmq.permissions.reach import NameSet
-from brokers.severity import RANKS, Severity
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
 # Matches expressions such as `^merchant1.*`, where a name that ends in a digit can be followed by anything.

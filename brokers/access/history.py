@@ -9,11 +9,11 @@ import msgspec
 import zstandard
 from django.db import transaction
 
-from brokers import clock
 from brokers.access.authors import record_access_change_authors
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanStep, StepOutcome
 from brokers.access.records import Change, Key, RecordKind, Records, Value, diff_records, is_same_value
-from brokers.large_tables import match_unindexed
+from brokers.core import clock
+from brokers.core.large_tables import match_unindexed
 from brokers.registry.models import Broker
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from brokers import clock
 from brokers.access.models import Plan, PlanState
 from brokers.access.records import Key
+from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
-from brokers.series.signals import definitions_read
+from brokers.metrics.series.signals import definitions_read
 
 if TYPE_CHECKING:
     from brokers.access.plans.connection_check import Closer

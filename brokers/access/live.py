@@ -16,6 +16,9 @@ from brokers.access.history import unpack_records
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Key, RecordKind
 from brokers.access.state import fetch_permission_rows, get_management_api
+from brokers.access.usage.interpreter import INTERNAL_USERS
+from brokers.core.severity import RANKS, Severity
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
@@ -25,9 +28,6 @@ from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, fo
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.question import Question
 from brokers.registry.models import Broker
-from brokers.severity import RANKS, Severity
-from brokers.units.plurals import format_count_with_noun
-from brokers.usage.interpreter import INTERNAL_USERS
 
 REVOKED_ACCESS: Final = "revoked_access"
 CONNECTIONS_UNKNOWN: Final = "connections_unknown"

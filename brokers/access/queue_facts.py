@@ -10,12 +10,12 @@ from typing import Final
 import msgspec
 from django.db.models import Value
 
-from brokers.large_tables import ContainsBytes
+from brokers.access.usage.evidence import PERIOD_MS
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import PERMISSION_OF, UsageOperation
+from brokers.access.usage.owners import QueueOwners, load_queue_owners
+from brokers.core.large_tables import ContainsBytes
 from brokers.registry.models import Broker, BrokerObject
-from brokers.usage.evidence import PERIOD_MS
-from brokers.usage.models import Observation
-from brokers.usage.operations import PERMISSION_OF, UsageOperation
-from brokers.usage.owners import QueueOwners, load_queue_owners
 
 _USES: Final = PERMISSION_OF.keys() - {UsageOperation.DELETE}
 

@@ -9,14 +9,14 @@ from typing import Final
 
 from brokers.access.exchange_findings import OTHER_EXCHANGES, iter_exchange_findings
 from brokers.access.queue_facts import QueueFacts
-from brokers.libraries.client_names import list_name_prefixes
+from brokers.core.severity import Severity
+from brokers.core.units.plurals import format_count_with_noun
+from brokers.rabbitmq.libraries.client_names import list_name_prefixes
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, format_name_list
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.reach import NameSet, Reach, matches_arbitrary_names, matches_every_name
-from brokers.severity import Severity
-from brokers.units.plurals import format_count_with_noun
 
 OTHER_QUEUES: Final = "other_queues"
 # The findings that report a part of full permissions, once per user and vhost.

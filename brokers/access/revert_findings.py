@@ -13,11 +13,11 @@ from django.db.models import Q
 from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange
 from brokers.access.records import Key, RecordKind, is_same_value
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import Severity
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import AccessFinding, quote_regex_for_display
 from brokers.registry.models import Broker
-from brokers.severity import Severity
 
 _PERIOD_MS: Final = 90 * DAY_MS
 _IN_WARREN: Final = Q(plan__isnull=False) | ~Q(by_whom="")

@@ -6,11 +6,11 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import clock
 from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.models import AccessChange, AccessSeen, Plan
-from brokers.batch_delete import KEEPS_MS, delete_in_batches
-from brokers.clock import DAY_MS
+from brokers.core import clock
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.core.clock import DAY_MS
 
 # An unapplied plan becomes stale long before this.
 KEEPS_UNAPPLIED_MS: Final = 30 * DAY_MS

@@ -13,7 +13,12 @@ from django.db.models import Max
 
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
-from brokers.clock import DAY_MS
+from brokers.access.usage.coverage import read_coverage
+from brokers.access.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import FAILURES, PERMISSION_OF, UsageOperation, UsageSource
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import Severity
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.findings import (
     TOPIC_CODES,
@@ -24,11 +29,6 @@ from brokers.rabbitmq.permissions.findings import (
 )
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.registry.models import Broker
-from brokers.severity import Severity
-from brokers.usage.coverage import read_coverage
-from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
-from brokers.usage.models import Observation
-from brokers.usage.operations import FAILURES, PERMISSION_OF, UsageOperation, UsageSource
 
 # Nothing is called unused before a monthly job has had the chance to run.
 MIN_OBSERVED_MS: Final = 32 * DAY_MS

@@ -17,12 +17,12 @@ from brokers.alerts.compiled_rule import CompiledRule
 from brokers.alerts.models import OnMissing
 from brokers.alerts.selection import FOREVER_MS, RULE_SLOT, RemovedObjects, RuleScope, build_scope_matcher
 from brokers.alerts.state_machine import Slots
+from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import KnownObject, ObjectIndex
-from brokers.series.metrics import Kind
-from brokers.units.patterns import unescape_glob
 
 # A broker can have a million deleted queues.
 _MOST_DELETED: Final = 1000

@@ -19,7 +19,7 @@ from brokers.alerts.selection import THE_RULE, RuleScope, merge_object_ids
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.read import SeriesByObject
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 # A window's history is read in this many steps.
 _HISTORY_STEPS: Final = 60

@@ -20,8 +20,8 @@ class AlertsConfig(AppConfig):
 
     def ready(self) -> None:
         """Evaluate rules after each poll, in the process that polled."""
-        from brokers.periodic.parts import run_part  # noqa: PLC0415 - models are there only now
-        from brokers.series.signals import snapshot_stored  # noqa: PLC0415 - as above
+        from brokers.jobs.periodic.parts import run_part  # noqa: PLC0415 - models are there only now
+        from brokers.metrics.series.signals import snapshot_stored  # noqa: PLC0415 - as above
 
         def on_snapshot_stored(*, broker_id: int, directory: ObjectIndex, **_: object) -> None:
             from brokers.alerts.evaluate import evaluate_rules  # noqa: PLC0415 - only workers that poll need it

@@ -31,12 +31,12 @@ from brokers.alerts.selection import (
     find_removed_objects,
 )
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, Times, create_empty_state
-from brokers.clock import HOUR_MS, MINUTE_MS
+from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import Form, get_metric_definition
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objects
-from brokers.series.metrics import Kind
 
 # Above this many objects, a coarse first pass finds the ones that could have fired.
 FEW, COARSE_MS = 250, 600_000

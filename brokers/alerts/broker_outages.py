@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from brokers.alerts.condition import SETTLES_LONGEST_MS
-from brokers.collect.models import BrokerEvent
-from brokers.collect.snapshot.events import EventKind
+from brokers.polling.models import BrokerEvent
+from brokers.polling.snapshot.events import EventKind
 
 STEP_MS = 10_000
 # Five minutes, so that any ten-minute window contains a sample.

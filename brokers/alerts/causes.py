@@ -9,10 +9,10 @@ from typing import NamedTuple
 from django.db.models import Exists, OuterRef
 
 from brokers.alerts.models import Hold, Recipient, Rule
-from brokers.health.problem import Code
-from brokers.problems import faults
-from brokers.problems.faults import BACKLOG, ProblemIdentity
-from brokers.series.metrics import Kind
+from brokers.findings import faults
+from brokers.findings.faults import BACKLOG, ProblemIdentity
+from brokers.findings.health.problem import Code
+from brokers.metrics.series.metrics import Kind
 
 # An effect can appear before its cause, because metrics are polled at different intervals. It can also outlast the
 # cause, until clients reconnect and catch up.

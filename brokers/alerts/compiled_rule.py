@@ -12,7 +12,7 @@ from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import RuleScope, build_scope
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 # The seconds since a broker last responded. This is the only metric available during an outage.
 STALENESS = "staleness"

@@ -8,10 +8,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.models import OnMissing, Rule
-from brokers.clock import MINUTE_MS
-from brokers.lag.state import ConsumerState
+from brokers.core.clock import MINUTE_MS
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 Values = NDArray[np.float64]
 Flags = NDArray[np.bool_]

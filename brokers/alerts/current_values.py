@@ -19,10 +19,10 @@ from brokers.alerts.rule_values import LINE_STEP_MS, RuleSampleReader, compute_r
 from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import RULE_SLOT, RuleScope, build_scope_matcher
 from brokers.metrics.collected import get_column_with_collected, get_value_with_collected
+from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
-from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
-from brokers.series.metrics import Kind
 
 # A value from the last two minutes counts as current.
 _NOW_MS = 120_000

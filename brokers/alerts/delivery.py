@@ -17,7 +17,6 @@ from django.conf import settings
 from django.db import connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
-from brokers import clock, leases
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import decrypt_settings, requeue_undelivered_alerts
@@ -26,12 +25,13 @@ from brokers.alerts.message import Message, deserialize_notification, simplify_m
 from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.public_url import build_notification_link
-from brokers.clock import DAY_MS
-from brokers.leases import Lease
+from brokers.core import clock, leases
+from brokers.core.clock import DAY_MS
+from brokers.core.leases import Lease
+from brokers.findings.models import SYSTEM_GROUP_PREFIX, SystemProblem
+from brokers.jobs.periodic import calls
+from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
 from brokers.messages.scans.job import ScanOutdatedError
-from brokers.periodic import calls
-from brokers.periodic.parts import record_skip, run_part, store_part_results
-from brokers.problems.models import SYSTEM_GROUP_PREFIX, SystemProblem
 
 logger = logging.getLogger(__name__)
 

@@ -37,16 +37,16 @@ from brokers.alerts.document_fields import (
 )
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, OnMissing, Rule
 from brokers.alerts.problems import PROBLEMS
-from brokers.clock import DAY_MS
-from brokers.lag.state import ConsumerState
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import ALERT_SEVERITIES, Severity
+from brokers.core.units.numbers import format_number
+from brokers.core.units.patterns import unescape_glob
+from brokers.core.units.quantities import find_decimal_warning, parse_decimal_quantity
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.registry import MetricAggregation, get_metric_definition, list_metric_names
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.usual_range.read import has_usual_range
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.severity import ALERT_SEVERITIES, Severity
-from brokers.units.numbers import format_number
-from brokers.units.patterns import unescape_glob
-from brokers.units.quantities import find_decimal_warning, parse_decimal_quantity
-from brokers.usual.read import has_usual_range
 
 STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"

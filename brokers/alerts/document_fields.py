@@ -13,7 +13,7 @@ from pydantic import (
 )
 
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
-from brokers.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
 
 LABEL_NAME = re.compile(r"(?!__)[a-zA-Z_][a-zA-Z0-9_]{0,99}")
 

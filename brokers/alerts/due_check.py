@@ -6,7 +6,7 @@ This module runs inside Celery beat, so it keeps its imports to a minimum.
 from __future__ import annotations
 
 from brokers.alerts.models import Notification
-from brokers.collect.models import PollState
+from brokers.polling.models import PollState
 
 
 def list_unresponsive_broker_ids(_now_ms: int) -> list[int]:

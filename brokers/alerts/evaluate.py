@@ -10,7 +10,6 @@ from functools import partial
 from django.db import transaction
 from django.db.models import F
 
-from brokers import clock
 from brokers.alerts import memory, record
 from brokers.alerts.absence import AbsenceFinder
 from brokers.alerts.aggregation import Aggregator, drop_inconclusive_sums
@@ -21,15 +20,16 @@ from brokers.alerts.rule_values import RuleSampleReader
 from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import RemovedObjects, RuleMatchCache, add_out_of_scope_objects, merge_object_ids
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, advance_alert_states, create_empty_state
-from brokers.auto_scans.poll_metrics import has_collected_queues
-from brokers.by_broker import BrokerCache
-from brokers.collect.models import PollState
+from brokers.core import clock
+from brokers.core.by_broker import BrokerCache
+from brokers.jobs.periodic.parts import run_part
+from brokers.messages.auto_scans.poll_metrics import has_collected_queues
 from brokers.metrics.read import UnknownMetricError
-from brokers.periodic.parts import run_part
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot
 
 # After downtime, older polls are skipped, because their alerts would be out of date.
 CATCHES_UP_MS = 600_000

@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brokers.alerts.message import Message
-from brokers.auto_scans.collected import is_collected
+from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.models import ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.messages.scans.job import ScanOutdatedError, refresh_scan

@@ -12,9 +12,9 @@ from brokers.alerts.prometheus.names import adopt_earlier_names
 from brokers.alerts.prometheus.result import IMPORTED, Conversion
 from brokers.alerts.prometheus.sources import find_rules
 from brokers.alerts.rules_file import RulesFileError, decode_file, read_rules
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
-from brokers.units.patterns import unescape_glob
+from brokers.core.severity import Severity
+from brokers.core.units.patterns import unescape_glob
+from brokers.metrics.series.metrics import Kind
 
 # A Prometheus rule can't set these fields, so importing it again keeps what was chosen in Warren.
 _KEPT: Final = ("notify", "escalate_after", "mute_recurring", "enabled")

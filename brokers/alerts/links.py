@@ -8,7 +8,7 @@ from django.urls import reverse
 
 from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.problems.faults import ProblemIdentity
+from brokers.findings.faults import ProblemIdentity
 
 
 def get_problem_url(fault: ProblemIdentity) -> str:

@@ -11,10 +11,10 @@ from typing import ClassVar
 from django.db import models
 from django.db.models import Q
 
-from brokers.problems.faults import parse_failure_group_id
+from brokers.core.severity import ALERT_SEVERITIES, Severity
+from brokers.findings.faults import parse_failure_group_id
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
-from brokers.severity import ALERT_SEVERITIES, Severity
 
 # AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
 NAME_LENGTH = 1020
@@ -59,13 +59,13 @@ class Rule(SelectsNames):
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
     # Limits a queue rule to dead-letter queues.
     dead_letters = models.BooleanField(default=False)
-    # One of these three is set; `states` are names of brokers.lag.state.ConsumerState.
+    # One of these three is set; `states` are names of brokers.metrics.lag.state.ConsumerState.
     above = models.FloatField(null=True, blank=True)
     below = models.FloatField(null=True, blank=True)
     states = models.JSONField(default=list, blank=True)
     # How far ahead to extrapolate the last hour's trend, or 0 to compare the current value.
     predict_ms = models.BigIntegerField(default=0)
-    # Whether the thresholds are multiples of the usual range (brokers.usual).
+    # Whether the thresholds are multiples of the usual range (brokers.metrics.usual_range).
     usual = models.BooleanField(default=False, db_default=False)
     # Compare the average over this time, or the current value if it is 0.
     window_ms = models.BigIntegerField(default=0, db_default=0)
@@ -226,7 +226,7 @@ class Silence(SelectsNames):
     rule = models.ForeignKey(Rule, on_delete=models.CASCADE, null=True, blank=True, related_name="silences")
     broker = models.CharField(max_length=200, blank=True, default="")
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
-    # Limits the silence to one kind of fault (`brokers.problems.faults`), which `title` describes. Empty for all.
+    # Limits the silence to one kind of fault (`brokers.findings.faults`), which `title` describes. Empty for all.
     fault = models.CharField(max_length=100, blank=True, default="", db_default="")
     title = models.TextField(blank=True, default="", db_default="")
     # Limits the silence to this severity and lower ones. Empty for all.
@@ -395,7 +395,7 @@ class Recipient(models.Model):
     sent_ms = models.BigIntegerField(null=True)
     # The incidents that the notifications opened in a service such as PagerDuty.
     incidents = models.JSONField(default=list, blank=True)
-    # The labels of the first notification. See `brokers.notifications.labels`.
+    # The labels of the first notification. See `brokers.problems.notifications.labels`.
     labels = models.JSONField(default=dict, blank=True, db_default=models.Value({}, models.JSONField()))
     # When the problem ended, and when the resolution was queued.
     ended_ms = models.BigIntegerField(null=True)

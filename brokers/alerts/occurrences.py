@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.selection import RULE_SLOT
-from brokers.problems.faults import ProblemIdentity, get_problem_code_for_alert_rule
-from brokers.problems.models import Occurrence, Source
+from brokers.core.severity import RANKS
+from brokers.findings.faults import ProblemIdentity, get_problem_code_for_alert_rule
+from brokers.findings.models import Occurrence, Source
 from brokers.registry.slots import BATCH
-from brokers.severity import RANKS
 
 # If tracking has stopped, an old acknowledgment may belong to a problem that is resolved. It must not mute new alerts.
 _CONFIRMED_MS = 300_000

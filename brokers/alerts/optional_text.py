@@ -6,7 +6,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TypeVar
 
-from brokers.periodic.parts import run_part
+from brokers.jobs.periodic.parts import run_part
 
 T = TypeVar("T")
 D = TypeVar("D")

@@ -8,14 +8,14 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.health.analysis import HealthAnalysis, analyze_snapshot
-from brokers.health.broker_facts import explain_unusable_prometheus, find_unreachable_address
-from brokers.health.details import get_queue_traits
-from brokers.health.expectations import list_queues_with_expected_drops
-from brokers.health.steps import Step
+from brokers.findings.health.analysis import HealthAnalysis, analyze_snapshot
+from brokers.findings.health.broker_facts import explain_unusable_prometheus, find_unreachable_address
+from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.expectations import list_queues_with_expected_drops
+from brokers.findings.health.steps import Step
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
 
 # Display names, keyed by (kind, metric).
 PROBLEMS = {

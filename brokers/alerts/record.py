@@ -15,11 +15,11 @@ from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Watch
 from brokers.alerts.occurrences import link_alerts_to_problems
 from brokers.alerts.selection import RULE_SLOT, RuleScope
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Missing, Stage
-from brokers.problems.endings import End, find_endings
+from brokers.core.units.patterns import unescape_glob
+from brokers.findings.endings import End, find_endings
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import BATCH, ObjectIndex
-from brokers.series.metrics import Kind
-from brokers.units.patterns import unescape_glob
 
 _STATES = {
     Stage.INACTIVE: AlertPhase.ENDED,

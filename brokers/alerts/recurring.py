@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertPhase
-from brokers.clock import DAY_MS
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import Severity
+from brokers.metrics.series.metrics import Kind
 
 # An alert is recurring after it has resolved by itself this many times within this period.
 TIMES, WITHIN_MS = 3, 4 * DAY_MS

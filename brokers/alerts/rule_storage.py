@@ -5,13 +5,13 @@ from __future__ import annotations
 from django.db import transaction
 from django.db.models import F
 
-from brokers import clock
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Change, Rule, Silence, Watch
 from brokers.alerts.record import BY_RULE, CHANGED
+from brokers.core import clock
+from brokers.core.units.patterns import escape_glob
 from brokers.registry.models import Broker
 from brokers.registry.slots import BATCH
-from brokers.units.patterns import escape_glob
 
 # Fields that can change without starting a new revision.
 _ROUTING = {"notify", "notify_owners", "escalate_to", "escalate_after_ms", "mute_recurring", "labels"}

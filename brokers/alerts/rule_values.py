@@ -21,16 +21,16 @@ from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import THE_RULE, merge_object_ids
 from brokers.alerts.state_machine import COUNTS_MOST_MS, Slots
-from brokers.clock import HOUR_MS, MINUTE_MS
+from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.series.snapshots import list_snapshot_rows
-from brokers.usual.method import compute_ratio_to_usual_bound
-from brokers.usual.read import get_usual_range_for_objects
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.snapshots import list_snapshot_rows
+from brokers.metrics.usual_range.method import compute_ratio_to_usual_bound
+from brokers.metrics.usual_range.read import get_usual_range_for_objects
 
 # In live evaluation, this much earlier history is enough to compute most rates.
 LIVE_MS = 30_000

@@ -8,9 +8,9 @@ from typing import Final
 from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
 from brokers.alerts.models import OnMissing
+from brokers.core.text.formats import format_size
+from brokers.core.units.numbers import LARGEST
 from brokers.registry.pattern_check import PatternCheck
-from brokers.text.formats import format_size
-from brokers.units.numbers import LARGEST
 
 _SIGNED: Final = {"growth", "confirm_gap"}
 # Memory can exceed its watermark, and ratios of separately sampled values can exceed 100% for a moment.

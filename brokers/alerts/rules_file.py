@@ -12,10 +12,10 @@ from pydantic import ValidationError
 
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
-from brokers.text.field_errors import describe_pydantic_error
-from brokers.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
-from brokers.text_encoding import FileError, decode_text, format_line_and_column
-from brokers.units.yaml_numbers import QuantityLoader
+from brokers.core.text.field_errors import describe_pydantic_error
+from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
+from brokers.core.text_encoding import FileError, decode_text, format_line_and_column
+from brokers.core.units.yaml_numbers import QuantityLoader
 
 # Enough for about 10,000 rules.
 LARGEST: Final = 4_000_000

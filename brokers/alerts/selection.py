@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 
 from brokers.alerts.models import Rule
 from brokers.alerts.state_machine import Slots
-from brokers.health.details import get_queue_traits
+from brokers.findings.health.details import get_queue_traits
+from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
 from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_work_queue
 from brokers.registry.slots import KnownObject, ObjectIndex
-from brokers.series.metrics import Kind
 
 # The broker itself has no slot in the registry.
 _THE_BROKER: Slots = np.zeros(1, np.uint32)

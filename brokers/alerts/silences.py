@@ -7,14 +7,14 @@ from fnmatch import fnmatchcase
 
 from django.db.models import QuerySet
 
-from brokers import clock
 from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.clock import DAY_MS
-from brokers.problems.faults import ProblemIdentity
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import RANKS
+from brokers.findings.faults import ProblemIdentity
+from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.selection import EVERYTHING, NameSelection
-from brokers.series.work_queues import WorkQueueLookup
-from brokers.severity import RANKS
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS

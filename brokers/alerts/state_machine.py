@@ -18,8 +18,8 @@ from numpy.typing import NDArray
 
 from brokers.alerts.condition import Condition, Flags, Values
 from brokers.alerts.models import OnMissing
-from brokers.clock import HOUR_MS
-from brokers.series.rates import LATE_POLL_MS
+from brokers.core.clock import HOUR_MS
+from brokers.metrics.series.rates import LATE_POLL_MS
 
 Slots = NDArray[np.uint32]
 Times = NDArray[np.int64]

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from brokers import clock
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
-from brokers.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
-from brokers.clock import DAY_MS
+from brokers.core import clock
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
+from brokers.core.clock import DAY_MS
 
 # Alerts that never fired are kept only briefly.
 KEEPS_PENDING_MS = 2 * DAY_MS

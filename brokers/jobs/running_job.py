@@ -11,9 +11,9 @@ from typing import Any, NoReturn
 
 from django.db import DatabaseError, InterfaceError, connections, transaction
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.leases import Lease
 from brokers.jobs.models import Job, JobRequest
-from brokers.leases import Lease
 
 logger = logging.getLogger(__name__)
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import IntegrityError, transaction
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import LIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.signals import job_ended
 from brokers.jobs.uploads import delete_upload

@@ -11,8 +11,8 @@ from typing import Any
 from celery.signals import worker_shutdown, worker_shutting_down
 from django.db.models import Q
 
-from brokers import clock
-from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.core import clock
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.uploads import delete_abandoned_uploads
 from brokers.jobs.worker import Worker

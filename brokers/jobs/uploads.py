@@ -12,8 +12,8 @@ from contextlib import contextmanager
 import zstandard
 from cryptography.fernet import InvalidToken
 
-from brokers import clock
-from brokers.batch_delete import delete_in_batches
+from brokers.core import clock
+from brokers.core.batch_delete import delete_in_batches
 from brokers.jobs.models import LIVE, Job, UploadPart
 from brokers.jobs.running_job import JobFailedError
 from brokers.registry.credentials import get_fernet

@@ -9,14 +9,14 @@ from django.db import InterfaceError, OperationalError, connections, transaction
 from django.db.models import Case, F, IntegerField, Q, Value, When
 from django.db.models.functions import Coalesce
 
-from brokers import clock, leases
+from brokers.core import clock, leases
+from brokers.core.large_tables import match_unindexed
+from brokers.core.leases import Lease
 from brokers.jobs import kinds
 from brokers.jobs.models import ACTIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.services import end_job
 from brokers.jobs.slots import JOBS_AT_ONCE, Pool, Slot, has_free_slot
-from brokers.large_tables import match_unindexed
-from brokers.leases import Lease
 
 logger = logging.getLogger(__name__)
 

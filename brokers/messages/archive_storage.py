@@ -7,17 +7,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from django.db import connection, transaction
 from django.db.models import QuerySet
 
-from brokers import clock
-from brokers.content.decoding.values import MAX_BYTES
+from brokers.core import clock
+from brokers.core.large_tables import match_ids
 from brokers.jobs.models import Job
-from brokers.large_tables import match_ids
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.group_keys import compute_initial_group_keys
 from brokers.messages.archive.place_field import SEALED_PLACES, match_place_unindexed
 from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.archive_notes import ArchiveNote
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place

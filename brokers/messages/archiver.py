@@ -7,12 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import archive_storage, peeking, queue_lock, safety_copies
 from brokers.messages.archive import space
 from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message

@@ -12,11 +12,11 @@ from functools import cache
 
 from django.db.models import QuerySet
 
-from brokers.large_tables import match_ids
+from brokers.core.large_tables import match_ids
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archiver import Archiver, ArchiveResult
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.groups import VERSION
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import ArchivedMessage, FailureGroup, Place

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from brokers.content.decoding.body import Body, BodyForm
+from brokers.messages.content.decoding.body import Body, BodyForm
 
 _MAX_HEX_BYTES: Final = 4096
 # Control characters become their Unicode pictures, and bidirectional marks become their code points.

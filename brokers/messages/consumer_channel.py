@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp.channel import Channel
 
 # AMQP's highest prefetch count.

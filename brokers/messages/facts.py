@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.messages.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.peek_planning import (
     STOPPED_STATES,
     DeadLetterSourceQueue,
@@ -16,6 +16,7 @@ from brokers.messages.peek_planning import (
     can_policy_raise_limit,
     compute_delivery_limit,
 )
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
@@ -29,7 +30,6 @@ from brokers.rabbitmq.vhost_policies import VhostPolicies, is_limit_policy, is_t
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from brokers.topology.reading import fetch_topology
 
 _WRITERS = frozenset({"policymaker", "administrator"})

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.messages.unacked import STATS_LAG_S

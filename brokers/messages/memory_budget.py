@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from brokers import clock, leases
+from brokers.core import clock, leases
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.facts import QueueInfo
 from brokers.messages.models import MemoryReservation
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
@@ -22,7 +23,6 @@ from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Node
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 
 logger = logging.getLogger(__name__)
 

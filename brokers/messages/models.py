@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from django.db import models, transaction
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive.place_field import PlaceField, PlaceQuerySet
 from brokers.rabbitmq.amqp.raw_message import RawMessage

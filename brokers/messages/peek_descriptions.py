@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.core.clock import DAY_MS, HOUR_MS
 from brokers.messages.peek_planning import (
     HELD_AT_MOST_S,
     ArchiveReason,

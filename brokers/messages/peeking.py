@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.identity import COUNT_HEADERS, hash_message

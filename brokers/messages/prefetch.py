@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.memory_budget import MINIMUM, MemoryBudget
 
 # Until messages have arrived, they are assumed to be this large, unless the whole queue is smaller.

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.facts import fetch_broker_version, fetch_management_user_tags
 from brokers.messages.publish_checks import PublishRules, check_message
 from brokers.messages.replay.exchanges import TargetExchanges

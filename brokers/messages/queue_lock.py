@@ -17,12 +17,13 @@ from functools import partial
 from django.db import IntegrityError, transaction
 from django.db.models import Q
 
-from brokers import clock, leases
-from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
+from brokers.core import clock, leases
+from brokers.core.leases import Lease
 from brokers.jobs.models import JobState
-from brokers.leases import Lease
+from brokers.jobs.periodic.parts import run_part
 from brokers.messages import archive_storage, safety_net
 from brokers.messages.archive_notes import ArchiveNote, Doubt
+from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
@@ -32,7 +33,6 @@ from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
 from brokers.messages.replay.replay_job import get_exclusive_jobs
-from brokers.periodic.parts import run_part
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError, ResponseError
 from brokers.rabbitmq.structs import Policy

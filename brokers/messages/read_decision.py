@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import facts, queue_lock
 from brokers.messages.errors import MessagesError
 from brokers.messages.memory_budget import ORDER_SHARE, count_messages_that_fit

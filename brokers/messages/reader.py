@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.consumer_channel import MAX_PREFETCH, REUSES_TAGS, ConsumerChannel
 from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit
 from brokers.messages.prefetch import PrefetchPlanner

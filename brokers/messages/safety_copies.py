@@ -11,7 +11,8 @@ from typing import Final
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.signals import archive_changed
@@ -21,7 +22,6 @@ from brokers.messages.durable_commits import durable_commits
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 
 # Notes for users.
 REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren had already handled an identical one."

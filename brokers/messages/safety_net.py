@@ -16,7 +16,7 @@ from typing import Any
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.models import QueueHold
 from brokers.messages.peek_planning import CrashProtection

@@ -10,7 +10,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.content import Content, ContentReader, load_content_reader
+from brokers.messages.content.reading import Content, ContentReader, load_content_reader
 from brokers.messages.groups import Group
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.messages.replay import dead_lettered_again

@@ -8,14 +8,14 @@ from collections.abc import Generator, Iterator
 from contextlib import closing
 from typing import Literal
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.units.counts import parse_whole_count
+from brokers.core.units.numbers import NotANumberError
+from brokers.core.units.times import parse_time
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, find_field
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.units.counts import parse_whole_count
-from brokers.units.numbers import NotANumberError
-from brokers.units.times import parse_time
 
 # The starting point. None means the first available message.
 Start = int | dt.datetime | Literal["first", "last"] | None

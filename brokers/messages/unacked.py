@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.replay_job import build_queue_lock_key

@@ -1,1 +1,1 @@
-"""The metric registry, and functions that read current and historical metric values."""
+"""The metric registry, stored history (`series`), consumer `lag` and the `usual_range`."""

@@ -8,14 +8,14 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.lag.state import ConsumerState
-from brokers.lag.statistics_interval import BEAT_MS
 from brokers.metrics.derive import compute_latest_slope
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.statistics_interval import BEAT_MS
 from brokers.metrics.registry import NOW_SPAN_S, Form, MetricDefinition, get_metric_definition
+from brokers.metrics.series.current import get_metric_values_for_objects
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
-from brokers.series.current import get_metric_values_for_objects
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
 
 PACE = "pace"
 _TURNED = "turned"

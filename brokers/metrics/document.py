@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from brokers.metrics.registry import Form, MetricAggregation, MetricDefinition, list_metrics
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 _HEAD = """\
 # Metrics

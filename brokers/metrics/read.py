@@ -15,12 +15,11 @@ from numpy.typing import NDArray
 from brokers.metrics import registry
 from brokers.metrics.derive import Values, compute_rolling_slope
 from brokers.metrics.registry import Columns, Form, MetricAggregation, MetricDefinition
-from brokers.metrics.streams import select_stream_ids
-from brokers.series import read as series
-from brokers.series.current import compute_total_messages
-from brokers.series.metrics import Kind
-from brokers.series.read import DEFAULT_POINTS, Series, SeriesByObject
-from brokers.series.top import (
+from brokers.metrics.series import read as series
+from brokers.metrics.series.current import compute_total_messages
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import DEFAULT_POINTS, Series, SeriesByObject
+from brokers.metrics.series.top import (
     By,
     RankedObject,
     RankingValues,
@@ -28,6 +27,7 @@ from brokers.series.top import (
     select_highest,
     select_values,
 )
+from brokers.metrics.streams import select_stream_ids
 
 __all__ = [
     "RankedObject",

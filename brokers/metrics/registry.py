@@ -13,8 +13,8 @@ from enum import StrEnum
 import numpy as np
 
 from brokers.metrics.derive import Values, compute_drain_time, compute_ratio, convert_to_per_minute_rate
-from brokers.series.current import compute_total_messages
-from brokers.series.metrics import METRICS, RATES, STOCKS, Kind, Metric, MetricType
+from brokers.metrics.series.current import compute_total_messages
+from brokers.metrics.series.metrics import METRICS, RATES, STOCKS, Kind, Metric, MetricType
 
 # The windows of growth and drain time.
 NOW_SPAN_S = 60

@@ -17,12 +17,12 @@ import numpy as np
 from django.db import connection
 from numpy.typing import NDArray
 
-from brokers import clock
-from brokers.by_broker import BrokerCache
+from brokers.core import clock
+from brokers.core.by_broker import BrokerCache
 from brokers.metrics.read import read_ranking_values
-from brokers.series.levels import Level
-from brokers.series.metrics import Kind
-from brokers.series.top import By, RankingValues, select_values
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import By, RankingValues, select_values
 
 logger = logging.getLogger(__name__)
 

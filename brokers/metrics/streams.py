@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 from django.db.models import Q
 
-from brokers.by_broker import BrokerCache
+from brokers.core.by_broker import BrokerCache
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import ObjectRevision
 from brokers.registry.slots import BATCH, iter_objects
-from brokers.series.metrics import Kind
 
 _MARK = b'"type":"stream"'
 

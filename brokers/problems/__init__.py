@@ -1,1 +1,1 @@
-"""Identifies problems, and stores when each one started and ended and who acknowledged it."""
+"""Runs the detectors, joins their findings with alerts into problems, and notifies about them."""

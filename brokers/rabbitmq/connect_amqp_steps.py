@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.amqp.channel import Channel

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from urllib3.exceptions import ConnectTimeoutError
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import connect_verdicts as verdicts
 from brokers.rabbitmq.capabilities import Capabilities, detect_capabilities, reject_responses_from_other_brokers
 from brokers.rabbitmq.connect_advice import add_permission_advice, is_shared_hosting_user

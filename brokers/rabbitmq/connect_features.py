@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from brokers.core.units.plurals import pluralize
 from brokers.rabbitmq.connect_verdicts import CheckStatus, ConnectionCheck, FeatureCheck
 from brokers.rabbitmq.errors import quote_name, truncate_as_single_line
 from brokers.rabbitmq.hosting import Grant
@@ -22,7 +23,6 @@ from brokers.rabbitmq.permission_levels import (
     get_required_level,
     get_requirements_met_by_tags,
 )
-from brokers.units.plurals import pluralize
 
 _NAMED_VHOSTS = 3
 _NO_STATUS = "The status of shovels and links requires the monitoring tag."

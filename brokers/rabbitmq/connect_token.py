@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.connect_verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
 from brokers.rabbitmq.http import get_token_cache

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from brokers.rabbitmq.dead_letter_problems import (
     DeadLetterProblem,
     find_dead_letter_problems,

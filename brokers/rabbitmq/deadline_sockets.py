@@ -18,7 +18,7 @@ from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, PoolManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, NameResolutionError, NewConnectionError
 
-from brokers import clock
+from brokers.core import clock
 
 Address: TypeAlias = tuple[socket.AddressFamily, tuple[Any, ...]]
 

@@ -124,7 +124,8 @@ def parse_deaths_newest_first(headers: Table | None) -> tuple[Death, ...]:
 def find_message_origin(headers: Table | None) -> Origin | None:
     """Return where a message was first published, or None if its headers don't record that.
 
-    This reads only RabbitMQ's and Warren's headers. `brokers.libraries.find_origin` adds what client libraries record.
+    This reads only RabbitMQ's and Warren's headers. `brokers.rabbitmq.libraries.find_origin` adds what client libraries
+    record.
     """
     history = parse_deaths(headers)
     first = _get_first_death_queue_and_reason(headers)

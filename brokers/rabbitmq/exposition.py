@@ -15,7 +15,7 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.nul_characters import replace_nul_characters
+from brokers.core.nul_characters import replace_nul_characters
 from brokers.rabbitmq import exposition_runs
 
 # One metric's raw label strings (the text between the braces) and values, in the same order.

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.x509.oid import NameOID
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import tls
 from brokers.rabbitmq.deadline_sockets import CALL, Address, connect_socket
 from brokers.rabbitmq.endpoint import Endpoint

@@ -16,7 +16,7 @@ import requests
 from urllib3.exceptions import HTTPError
 from urllib3.response import BaseHTTPResponse
 
-from brokers.outbound_proxy.config import get_proxy_for
+from brokers.core.outbound_proxy.config import get_proxy_for
 from brokers.rabbitmq.deadline_sockets import CALL
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
 from brokers.rabbitmq.errors import ErrorKind, ResponseError

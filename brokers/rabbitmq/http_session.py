@@ -11,7 +11,7 @@ from typing import Any
 import requests
 from requests.adapters import HTTPAdapter
 
-from brokers.outbound_proxy.adapter import ProxyAdapter, ProxyError
+from brokers.core.outbound_proxy.adapter import ProxyAdapter, ProxyError
 from brokers.rabbitmq import tls
 from brokers.rabbitmq.deadline_sockets import DeadlinePools, is_cloud_metadata_address, try_resolve_host
 from brokers.rabbitmq.endpoint import Endpoint

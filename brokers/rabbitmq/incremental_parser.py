@@ -16,7 +16,7 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.exposition import ParsedMetric, Samples
 

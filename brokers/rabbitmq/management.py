@@ -7,7 +7,7 @@ from itertools import count
 from typing import TypeVar
 from urllib.parse import quote, urlencode
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, LimitsInfo, NodeDetail

@@ -14,7 +14,7 @@ from urllib.parse import quote_plus, urlencode
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError, quote_name, truncate_as_single_line
 from brokers.rabbitmq.token_cache import Token
 

@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.capabilities import Answers
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError, UnauthorizedError, UnreachableError

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError, quote_name
 from brokers.rabbitmq.oauth import decode_jwt_claims, get_token_expiry
 

@@ -9,7 +9,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
 
 logger = logging.getLogger(__name__)

@@ -15,13 +15,13 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
+from brokers.core.text.field_errors import describe_pydantic_error
+from brokers.core.text_encoding import FileError, parse_json
 from brokers.registry import services
 from brokers.registry.credentials import DecryptionError, Secrets
 from brokers.registry.models import Broker
 from brokers.registry.services import InvalidBrokerError, PendingRegistration, Registration, RegistrationOutcome
 from brokers.registry.settings import BrokerInput, apply_broker_settings, load_broker_settings
-from brokers.text.field_errors import describe_pydantic_error
-from brokers.text_encoding import FileError, parse_json
 
 SETTING = "WARREN_BROKER_CONFIG"
 # The prefixes of each sign-in method's fields.

@@ -6,7 +6,7 @@ import threading
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
-from brokers.by_broker import BrokerCache
+from brokers.core.by_broker import BrokerCache
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.deadline_sockets import resolve_host
 from brokers.rabbitmq.endpoint import Endpoint
@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
 from brokers.registry.unreachable_address import get_unreachable_status
 
-# In seconds. A whole poll may take 4 s (see brokers.collect.claims), and a long list request 20 s.
+# In seconds. A whole poll may take 4 s (see brokers.polling.claims), and a long list request 20 s.
 POLL_LIMITS = Limits(connect=2.5, read=3.5, total=3.7)
 # The DNS timeout for checking whether a broker is on this machine. On timeout, the broker counts as remote.
 _RESOLVING_S = 0.5

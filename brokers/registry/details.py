@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
-from brokers.libraries.work_patterns import LibraryPattern
 from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.dead_letters import SourceQueues
+from brokers.rabbitmq.libraries.work_patterns import LibraryPattern
 from brokers.rabbitmq.structs import Policy
 
 # The states that a broker reports for a queue that is not running.

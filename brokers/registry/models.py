@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from django.db import models
 
-from brokers.clock import HOUR_MS
+from brokers.core.clock import HOUR_MS
 from brokers.rabbitmq.hosting import detect_hosting_provider
 
 

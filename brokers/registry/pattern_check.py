@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
+from brokers.core.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection, is_dead_letter_detail, is_work_queue
-from brokers.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
 
 # In place of a kind: queues, exchanges and nodes.
 ANY_KIND = "object"

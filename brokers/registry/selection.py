@@ -15,12 +15,12 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.libraries.catalog import is_delay_queue
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.patterns import unescape_glob
+from brokers.rabbitmq.libraries.catalog import is_delay_queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_temporary_queue
-from brokers.text.formats import format_display_name
-from brokers.units.patterns import unescape_glob
 
 _SHOWN_PATTERNS: Final = 5
 

@@ -17,7 +17,7 @@ from brokers.registry.credentials import SECRETS, Secrets, decrypt_secrets, encr
 from brokers.registry.models import Broker
 
 # The defaults and ranges of the polling budget: a nominal share of a CPU, and network traffic. The budget
-# determines how often a large broker is polled (see brokers.collect.pacing.poll_schedule).
+# determines how often a large broker is polled (see brokers.polling.pacing.poll_schedule).
 SHARE, SHARES_PERCENT = 0.02, (0.05, 50)
 BYTES_PER_S, KB_S = 1_000_000, range(10, 100_001)
 CADENCES_S = range(1, 301)

@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 from django.db.models import Q
 
-from brokers.clock import DAY_MS, MINUTE_MS
-from brokers.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.rabbitmq.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.rabbitmq.policy import does_pattern_match_name
 from brokers.rabbitmq.structs import Policy

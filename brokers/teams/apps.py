@@ -7,7 +7,7 @@ from typing import Any
 
 from django.apps import AppConfig
 
-from brokers.series.signals import definitions_fetched
+from brokers.metrics.series.signals import definitions_fetched
 
 
 class TeamsConfig(AppConfig):

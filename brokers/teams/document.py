@@ -19,11 +19,11 @@ from brokers.alerts.document_fields import (
     move_listed_patterns,
 )
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
-from brokers.libraries.work_patterns import WorkPattern
+from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.selection import NameSelection
 from brokers.teams.expected import ExpectedDocument, reject_duplicates
 from brokers.teams.models import URL_LENGTH, Team
-from brokers.units.durations import format_rule_duration, parse_duration_seconds
 
 # The filter value for queues without an owner.
 NO_TEAM = "(none)"

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 from brokers.alerts.document_fields import Line
 from brokers.alerts.models import NAME_LENGTH
-from brokers.units.quantities import parse_quantity
+from brokers.core.units.quantities import parse_quantity
 
 # An entry covers every occurrence, so it would hide the next outage too.
 OUTAGES = frozenset(

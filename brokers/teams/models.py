@@ -8,8 +8,8 @@ from typing import Any, ClassVar
 from django.conf import settings
 from django.db import models
 
-from brokers import clock
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.core import clock
 from brokers.registry.models import Broker
 
 URL_LENGTH = 2000

@@ -13,11 +13,11 @@ from functools import lru_cache, partial
 import msgspec
 from django.db.models import Count, Sum
 
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.series.work_queues import WorkQueueLookup
 from brokers.teams.models import Membership, QueueProfile, Team
 from brokers.teams.patterns import PatternMatcher, QueuePattern, list_queue_patterns
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
-from brokers.health.models import Expectation
-from brokers.health.problem import Code
-from brokers.problems.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
-from brokers.problems.models import Occurrence, Source
+from brokers.core.units.patterns import explain_pattern_mistake
+from brokers.findings.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
+from brokers.findings.health.models import Expectation
+from brokers.findings.health.problem import Code
+from brokers.findings.models import Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from brokers.teams.document import PatternDocument
 from brokers.teams.expected import ExpectedDocument
-from brokers.units.patterns import explain_pattern_mistake
 
 
 def list_pattern_warnings(patterns: Iterable[PatternDocument], check: PatternCheck | None = None) -> list[str]:

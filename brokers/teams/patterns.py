@@ -9,10 +9,10 @@ from fnmatch import fnmatchcase, translate
 from functools import lru_cache
 from itertools import islice
 
+from brokers.core.units.patterns import unescape_glob
 from brokers.registry.selection import EVERYTHING, NameSelection
 from brokers.teams.document import list_team_patterns
 from brokers.teams.models import Team
-from brokers.units.patterns import unescape_glob
 
 _WILDCARD = re.compile(r"\*|\?")
 _CHARACTER_SET = re.compile(r"\[!?.[^\]]*\]", re.DOTALL)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from brokers.alerts.models import Channel, Rule
-from brokers.severity import RANKS, Severity
+from brokers.core.severity import RANKS, Severity
 from brokers.teams.models import Team
 
 

@@ -8,10 +8,10 @@ from django.contrib.auth import get_user_model
 from django.db import transaction
 
 from brokers.alerts.models import Channel
+from brokers.core.units.patterns import escape_glob
 from brokers.registry.models import Broker
 from brokers.teams.document import PatternDocument, TeamDocument, list_team_patterns, set_team_patterns
 from brokers.teams.models import QueueProfile, Team
-from brokers.units.patterns import escape_glob
 
 
 def validate_teams(documents: Sequence[TeamDocument], others: Sequence[Team]) -> dict[str, dict[str, str]]:

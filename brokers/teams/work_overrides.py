@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from brokers.lag.pace_store import save_overrides
-from brokers.lag.work_hints import WorkOverride
-from brokers.libraries.work_patterns import WorkPattern
+from brokers.core.units.durations import parse_duration_seconds
+from brokers.metrics.lag.pace_store import save_overrides
+from brokers.metrics.lag.work_hints import WorkOverride
+from brokers.metrics.series.metrics import Kind
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import is_work_queue
-from brokers.series.metrics import Kind
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.patterns import PatternMatcher, list_queue_patterns
-from brokers.units.durations import parse_duration_seconds
 
 
 def apply_work_overrides(brokers: Iterable[Broker]) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 from django.apps import AppConfig
 
-from brokers.series.signals import definitions_fetched
+from brokers.metrics.series.signals import definitions_fetched
 
 
 class TimelineConfig(AppConfig):
@@ -17,7 +17,7 @@ class TimelineConfig(AppConfig):
     label = "timeline"
 
     def ready(self) -> None:
-        from brokers.usage.authors import authors_stored  # noqa: PLC0415 - it imports models
+        from brokers.access.usage.authors import authors_stored  # noqa: PLC0415 - it imports models
 
         authors_stored.connect(_record_change_authors, dispatch_uid="timeline")
         definitions_fetched.connect(_record_changes, dispatch_uid="timeline")
@@ -29,7 +29,7 @@ def _record_change_authors(broker_id: int, since_ms: int, **_: Any) -> None:
 
 def _record_changes(broker: Any, definitions: Any, began_ms: int, **_: Any) -> None:
     """Record the changes found by a poll. The recorder is imported lazily, so that only polling workers load it."""
-    from brokers.periodic.parts import run_part  # noqa: PLC0415 - it imports models
+    from brokers.jobs.periodic.parts import run_part  # noqa: PLC0415 - it imports models
 
     record = importlib.import_module("brokers.timeline.recorder").record_changes
     run_part(

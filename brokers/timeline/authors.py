@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
+from brokers.access.usage.authors import (
+    AuthorLookup,
+    describe_authors,
+    has_recorded_who_made_changes,
+    hash_object_identity,
+)
 from brokers.timeline.models import AffectedObject, ObservedChange
 from brokers.timeline.state import POLICY_KINDS
-from brokers.usage.authors import AuthorLookup, describe_authors, has_recorded_who_made_changes, hash_object_identity
 
 _MAX_CHANGES: Final = 500
 

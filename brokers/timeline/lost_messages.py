@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from django.db import transaction
 
+from brokers.core.text.wording import format_quantity
 from brokers.registry.models import Broker
-from brokers.text.wording import format_quantity
 from brokers.timeline.compare import DetectedChange
 from brokers.timeline.models import AffectedObject, ObservedChange
 from brokers.timeline.recorder import store_change

@@ -8,11 +8,11 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import clock
 from brokers.access.models import PlanStep
 from brokers.access.records import RecordKind
-from brokers.clock import HOUR_MS
-from brokers.large_tables import match_unindexed
+from brokers.core import clock
+from brokers.core.clock import HOUR_MS
+from brokers.core.large_tables import match_unindexed
 from brokers.rabbitmq.operations.calls import Change
 from brokers.rabbitmq.operations.operation import Step, Values
 from brokers.rabbitmq.operations.table import OPERATIONS

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from brokers import clock
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.core import clock
+from brokers.core.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary
-from brokers.series.metrics import Kind
 from brokers.timeline import compare
 from brokers.timeline.authors import record_change_authors
 from brokers.timeline.compare import DetectedChange

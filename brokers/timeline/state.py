@@ -9,8 +9,8 @@ from typing import Any, Final
 import msgspec
 import zstandard
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.collect.definitions.object_details import find_temporary_queues
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.polling.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.own_queues import OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX
 from brokers.rabbitmq.policy import find_matching_policy
 from brokers.rabbitmq.structs import Exchange, Policy, Queue

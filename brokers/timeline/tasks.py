@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers import clock
-from brokers.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
-from brokers.collect.models import BrokerEvent, PollState
+from brokers.core import clock
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.retention import get_broker_retention
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.models import Broker
-from brokers.series.levels import Level
-from brokers.series.retention import get_broker_retention
 from brokers.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
 
 # For each broker. Some applications declare and delete durable queues all day.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers.clock import DAY_MS
-from brokers.large_tables import match_unindexed
-from brokers.libraries.generated_names import get_family
-from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.core.clock import DAY_MS
+from brokers.core.large_tables import match_unindexed
+from brokers.core.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.rabbitmq.libraries.generated_names import get_family
 from brokers.registry.models import Broker
 from brokers.timeline.models import TemporaryQueueSummary
 from brokers.timeline.state import State, VhostState

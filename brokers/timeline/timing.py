@@ -9,11 +9,11 @@ from typing import Final
 
 import numpy as np
 
-from brokers.clock import HOUR_MS
-from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.core.clock import HOUR_MS
 from brokers.metrics.read import read_metrics
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from brokers.timeline.compare import DetectedChange
 
 # Each lookup reads stored history. Further changes in the same reading keep the reading's interval.

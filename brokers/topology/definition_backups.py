@@ -12,9 +12,9 @@ from typing import Any, Final
 import zstandard
 from cryptography.fernet import InvalidToken
 
-from brokers import clock
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.periodic import backup_results
+from brokers.core import clock
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.jobs.periodic import backup_results
 from brokers.rabbitmq.definitions.comparison import Target, compare_definitions
 from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NoVhostPermissionsError

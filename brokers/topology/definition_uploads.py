@@ -9,8 +9,8 @@ from typing import Any, Final
 import zstandard
 from cryptography.fernet import InvalidToken
 
-from brokers import clock
-from brokers.clock import HOUR_MS
+from brokers.core import clock
+from brokers.core.clock import HOUR_MS
 from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsUpload

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Set
 from dataclasses import dataclass
 
-from brokers.libraries.catalog import LIBRARIES
+from brokers.rabbitmq.libraries.catalog import LIBRARIES
 from brokers.topology.reading import Topology
 
 _EXCHANGES = ("", ".steps", ".first", ".back")

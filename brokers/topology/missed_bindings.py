@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from difflib import SequenceMatcher
 from typing import Any
 
+from brokers.core.units.plurals import pluralize
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.header_bindings import (
     does_header_match_argument,
@@ -18,7 +19,6 @@ from brokers.rabbitmq.header_bindings import (
 from brokers.rabbitmq.routing import Destination, Hop
 from brokers.rabbitmq.routing_keys import MANY, ONE, split_key_into_words
 from brokers.topology.reading import Topology
-from brokers.units.plurals import pluralize
 
 _SHOWN = 3
 # Only this many of the closest bindings are also ranked by string similarity.

@@ -8,16 +8,16 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_routes import DeadLetterSettings
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.vhost_policies import VhostPolicies, is_temporary_policy
-from brokers.read_cache import Entry, ReadCache
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import Entry, ReadCache
 
 # How long a topology is cached, so that a user who tries several routing keys causes only one fetch.
 FRESH_S = 10.0

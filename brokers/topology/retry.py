@@ -23,7 +23,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.operations.operation import LONGEST_NAME, Step
 from brokers.rabbitmq.policy import find_matching_policy, get_effective_value

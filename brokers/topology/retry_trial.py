@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.calls import OperationCalls

@@ -23,13 +23,13 @@ from typing import Any
 from django.db import DatabaseError, transaction
 from django.http import HttpRequest
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.findings.models import DetectorRecord
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.replay.state import load_state
-from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
-from brokers.problems.models import DetectorRecord
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit_changes import diff_fields

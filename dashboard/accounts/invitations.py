@@ -9,7 +9,7 @@ from django.db import transaction
 from django.http import HttpRequest
 from django.urls import reverse
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import Invitation, User

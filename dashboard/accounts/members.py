@@ -20,7 +20,7 @@ from django.core.exceptions import ValidationError
 from django.db import transaction
 from django.db.models import Exists, OuterRef, QuerySet
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import Grant, Invitation, Permission, Role, User

@@ -8,7 +8,7 @@ from typing import ClassVar
 from django.contrib.auth.models import AbstractUser
 from django.db import models
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 
 

@@ -14,11 +14,11 @@ from fnmatch import fnmatchcase
 from django.http import Http404
 
 from brokers.alerts.models import Channel, Rule
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.patterns import escape_glob, unescape_glob
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.text.formats import format_display_name
-from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts.rights import Rights, Role
 
 IN_VHOSTS = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST)

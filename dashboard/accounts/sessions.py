@@ -20,7 +20,7 @@ from django.contrib.sessions.models import Session
 from django.http import HttpRequest
 from django.utils.crypto import constant_time_compare
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import increment_epoch

@@ -10,8 +10,8 @@ from django.contrib.auth.signals import user_login_failed
 from django.db import transaction
 from django.http import HttpRequest
 
-from brokers import clock
-from brokers.nul_characters import remove_nul_characters
+from brokers.core import clock
+from brokers.core.nul_characters import remove_nul_characters
 from dashboard.accounts.audit import ActionOutcome, ActionSource, redact_secrets
 from dashboard.accounts.models import AuditEntry, User
 from dashboard.accounts.request_info import get_client_ip_address

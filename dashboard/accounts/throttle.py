@@ -21,7 +21,7 @@ from django.db.models import Max, Sum
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.request_info import get_client_ip_address
 
 ADDRESS_FACTOR = 5

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from django.db.models import Q
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import ApiToken, Role, User
 

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from cryptography.fernet import InvalidToken
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.credentials import DecryptionError, get_fernet
 from dashboard.accounts.models import AuditStep

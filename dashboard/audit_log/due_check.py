@@ -10,7 +10,7 @@ from datetime import timedelta
 from django.conf import settings
 from django.db.models import Q, QuerySet
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.models import NOT_FORWARDED, AuditEntry
 from dashboard.audit_log.models import ForwardingState
 

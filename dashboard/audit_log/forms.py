@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from brokers.nul_characters import remove_nul_characters
+from brokers.core.nul_characters import remove_nul_characters
 from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.labels import get_action_label
 from dashboard.core.forms.base import Form

@@ -13,7 +13,7 @@ from django.urls.resolvers import URLPattern
 from django.utils.http import urlencode
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.audit_log.forms import AuditFilterForm
 from dashboard.audit_log.forwarding import get_forwarding_status

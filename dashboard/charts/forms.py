@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import quote
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.charts.plots.chart_metrics import (
     get_all_chartable_metrics,

@@ -12,9 +12,9 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
-from brokers.series.metrics import Kind
-from brokers.units.patterns import escape_glob
+from brokers.core import clock
+from brokers.core.units.patterns import escape_glob
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.rule_access import may_create_rules

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Generic, TypeVar
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.read_cache import ReadCache
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import ReadCache
 
 logger = logging.getLogger(__name__)
 KEPT_S = 4.0

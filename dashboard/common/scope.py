@@ -12,8 +12,8 @@ from urllib.parse import quote, unquote
 
 from django.http import HttpRequest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.core.ids import parse_id
 

@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
 
-from brokers import clock
+from brokers.core import clock
 
 T = TypeVar("T")
 

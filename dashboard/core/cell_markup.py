@@ -10,8 +10,8 @@ import datetime as dt
 import html
 from functools import lru_cache
 
-from brokers import clock
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.text import formats
 from dashboard.core.cells import Cell, SparklinePaths
 
 MISSING = Cell(text="—", unknown="No data.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 # The values of the `lag_source` metric.
 COUNTERS, TIMESTAMP, OFFSETS, AT_LEAST, ABOUT = range(5)

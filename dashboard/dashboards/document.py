@@ -8,10 +8,10 @@ from typing import Annotated, Literal, Self
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from brokers.alerts.document_fields import Duration, Line, WorkQueuesOnly, move_listed_patterns
+from brokers.core.units.numbers import format_number
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import By
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.series.top import By
-from brokers.units.numbers import format_number
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import LONGEST, MOST_SERIES
 from dashboard.dashboards.models import MAX_PANELS, NAME_LENGTH, Area

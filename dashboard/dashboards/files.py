@@ -8,9 +8,9 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from brokers.alerts.rules_file import FileDifference, compare_documents, dump_documents, read_documents
-from brokers.series.metrics import Kind
-from brokers.units.durations import LONGEST_S, format_rule_duration
-from brokers.units.patterns import explain_pattern_mistake
+from brokers.core.units.durations import LONGEST_S, format_rule_duration
+from brokers.core.units.patterns import explain_pattern_mistake
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
 from dashboard.charts.plots.limits import parse_limits

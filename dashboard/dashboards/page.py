@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from django.utils import timezone
 
-from brokers.text.formats import format_display_name
+from brokers.core.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.cards import Charts
 from dashboard.charts.queries.numbers import NumberTile, build_number_tile

@@ -10,7 +10,7 @@ from django.db.models import Q, QuerySet
 from django.db.models.functions import Lower
 from django.http import Http404
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.registry.selection import EVERYTHING
 from brokers.teams.models import Team

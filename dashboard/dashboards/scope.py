@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.patterns import escape_glob
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_display_name
-from brokers.units.patterns import escape_glob
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
 from dashboard.common.scope import Scope

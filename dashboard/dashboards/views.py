@@ -16,7 +16,7 @@ from django.utils import timezone
 from django.utils.text import slugify
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.units.plurals import format_count_with_noun
+from brokers.core.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.plots.chart_url import ChartUrl

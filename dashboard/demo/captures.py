@@ -16,7 +16,7 @@ from typing import Final
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.demo.topology import SHOP
 from dashboard.demo.traffic import ShopClient, iter_deliveries, recent_payments
 

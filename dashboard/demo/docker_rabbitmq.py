@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.demo.local_rabbitmq import (
     DEMO_CONFIG_DIR,
     LocalBroker,

@@ -9,15 +9,15 @@ import numpy as np
 from django.db import transaction
 from django.db.models import Max, Min
 
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.metrics.series.columns import Floats
+from brokers.metrics.series.generated import Objects, get_sample_interval_ms, write_synthetic_window
+from brokers.metrics.series.levels import Level, get_window_start
+from brokers.metrics.series.metrics import RATES, Kind
+from brokers.metrics.series.models import Snapshot, Span
 from brokers.registry import slots
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, ObjectName
-from brokers.series.columns import Floats
-from brokers.series.generated import Objects, get_sample_interval_ms, write_synthetic_window
-from brokers.series.levels import Level, get_window_start
-from brokers.series.metrics import RATES, Kind
-from brokers.series.models import Snapshot, Span
 from brokers.timeline.annotations.models import Annotation
 from dashboard.demo import traffic
 from dashboard.demo.topology import SHOP, SHOP_QUEUES, TENANT_QUEUES, TENANTS

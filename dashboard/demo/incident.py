@@ -16,14 +16,14 @@ from typing import Final
 from django.db import DatabaseError, connections
 from django.http import Http404
 
-from brokers import clock
-from brokers.auto_scans.collected import is_collected
-from brokers.auto_scans.models import FollowMode
-from brokers.collect.models import PollState
+from brokers.core import clock
+from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.auto_scans.models import FollowMode
+from brokers.metrics.series.models import Snapshot
+from brokers.polling.models import PollState
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
-from brokers.series.models import Snapshot
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
 from dashboard.accounts.models import AuditEntry

@@ -16,7 +16,7 @@ from typing import Any
 
 import pika
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.demo.traffic import iter_deliveries, iter_sequence_numbers_at_rate
 
 QUEUE = "payments.payout"

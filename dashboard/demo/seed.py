@@ -7,16 +7,16 @@ from typing import Final
 
 from django.db import transaction
 
-from brokers import clock
+from brokers.access.usage.models import UsageState
+from brokers.access.usage.settings import enable_listener
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
 from brokers.alerts.templates import TEMPLATES
-from brokers.auto_scans.models import AutoScanRule
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.core import clock
+from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
-from brokers.usage.models import UsageState
-from brokers.usage.settings import enable_listener
 from dashboard.accounts.first_admin import USERNAME
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.demo import captures, refunds

@@ -15,7 +15,7 @@ from pathlib import Path
 import pika
 import requests
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.demo import captures, payouts, traffic
 from dashboard.demo.local_rabbitmq import LocalBroker, is_broker_responding, load_broker
 from dashboard.demo.topology import SHOP, TENANTS, connect, declare_shop_topology, derive_password

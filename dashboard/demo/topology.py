@@ -14,8 +14,8 @@ from urllib.parse import quote
 import pika
 import requests
 
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.usage.queue_limits import build_queue_arguments
+from brokers.access.usage.queue_limits import build_queue_arguments
+from brokers.core.clock import DAY_MS, HOUR_MS
 from dashboard.demo.local_rabbitmq import LocalBroker
 
 SHOP = "shop"

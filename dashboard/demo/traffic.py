@@ -14,7 +14,7 @@ from typing import Any
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.demo import refunds
 
 # The length of a simulated day. It is short, so that charts rise and fall within an hour.

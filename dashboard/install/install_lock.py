@@ -12,7 +12,7 @@ from django.conf import settings
 from django.db import connection
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from brokers import clock
+from brokers.core import clock
 
 # An arbitrary advisory lock ID. Nothing else in Warren's database may use it.
 _LOCK = 0x57415252454E

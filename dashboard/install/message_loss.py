@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from django.db.models import Count, QuerySet, Sum
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.archive.segments import can_decrypt
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
-from brokers.units.plurals import format_count_with_noun
 
 _MAX_LISTED = 20
 

@@ -13,7 +13,7 @@ from django.views.decorators.gzip import gzip_page
 from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.guards import RefusedError, require_role
 from dashboard.accounts.rights import Role, get_request_rights

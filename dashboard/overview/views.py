@@ -12,8 +12,8 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import clock
-from brokers.collect.models import PollState
+from brokers.core import clock
+from brokers.polling.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights

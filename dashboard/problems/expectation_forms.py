@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from brokers.health.problem import Code
-from brokers.health.text.work import WORK_LABELS
-from brokers.libraries.work_patterns import WorkPattern
-from brokers.problems.expectations import can_recur, recurs_by_default
-from brokers.problems.finding import Finding
-from brokers.problems.levels import suggest_upper_level
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.expectations import can_recur, recurs_by_default
+from brokers.findings.finding import Finding
+from brokers.findings.health.problem import Code
+from brokers.findings.health.text.work import WORK_LABELS
+from brokers.findings.levels import suggest_upper_level
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.teams.document import check_work_interval, normalize_work_interval
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form

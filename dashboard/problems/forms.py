@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from brokers import clock
 from brokers.alerts.silences import SilenceError
-from brokers.incidents.problem import Problem
-from brokers.severity import Severity
+from brokers.core import clock
+from brokers.core.severity import Severity
+from brokers.problems.incidents.problem import Problem
 from dashboard.accounts.audit import Actor
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form

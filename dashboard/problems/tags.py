@@ -8,8 +8,8 @@ from typing import Any
 from django import template
 from django.utils import timezone
 
-from brokers import clock
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.text import formats
 from dashboard.accounts.rights import get_request_rights
 from dashboard.problems.queries.open_problems import list_problems_for_object
 from dashboard.problems.queries.rows import build_problem_rows

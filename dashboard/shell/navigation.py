@@ -14,9 +14,9 @@ from django.urls import reverse
 from django.utils.functional import SimpleLazyObject
 from django.utils.http import urlencode
 
-from brokers import clock
-from brokers.collect.state import get_broker_state
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.text import formats
+from brokers.polling.state import get_broker_state
 from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

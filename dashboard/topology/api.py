@@ -8,7 +8,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field, WithJsonSchema
 
-from brokers.collect.definitions.dead_letter_overrides import load_vhost_overrides
+from brokers.polling.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.errors import BrokerError, NotFoundError

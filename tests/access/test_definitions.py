@@ -8,8 +8,8 @@ import pytest
 from django.core.management import call_command
 
 from brokers.access.definitions import fetch_users_and_permissions
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
-from brokers.series.metrics import Kind
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.played_cluster import simulated_cluster
 

@@ -13,10 +13,10 @@ from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.file_findings import check_definitions_file
 from brokers.access.files.read import read_permission_file
+from brokers.core.text_encoding import FileError
 from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.findings import audit_permissions
 from brokers.rabbitmq.permissions.model import AccessIndex, build_access_index
-from brokers.text_encoding import FileError
 from dashboard.management.commands.access import Command
 from tests.support.cases import all_cases
 

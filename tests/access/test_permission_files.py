@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 
 from brokers.access.files.documents import SECTIONS, UNNAMED
 from brokers.access.files.read import read_permission_file
+from brokers.core.text_encoding import FileError
 from brokers.rabbitmq.permissions.model import PermissionRow, Queue, TopicRow
-from brokers.text_encoding import FileError
 from tests.access.edits.conftest import BrokerSandbox, place
 from tests.support.cases import all_cases
 

@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
+from brokers.access.suggestions.patterns import escape_literal_name, join_alternatives
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, Queue, TopicRow, Vhost, build_access_index
-from brokers.suggestions.patterns import escape_literal_name, join_alternatives
 from dashboard.access.queries.markup import render_quoted_text_as_code
 from tests.support.cases import all_cases
 

@@ -10,7 +10,7 @@ import pytest
 from django.contrib.auth.models import AnonymousUser
 from django.test import Client
 
-from brokers.clock import now
+from brokers.core.clock import now
 from dashboard.accounts import members, tokens
 from dashboard.accounts.models import Grant, Permission, Role, User
 from dashboard.accounts.rights import (

@@ -18,10 +18,10 @@ from pytest_django import DjangoDbBlocker
 
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.silences import create_silence
-from brokers.collect.models import BrokerEvent, PollState
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role, User

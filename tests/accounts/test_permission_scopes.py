@@ -9,7 +9,7 @@ from django.http import Http404, HttpResponse
 
 from brokers.access.models import Plan
 from brokers.alerts.silences import SilenceError
-from brokers.clock import DAY_MS, now_ms
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts import guards
 from dashboard.accounts.audit import ActionSource, Actor

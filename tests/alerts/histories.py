@@ -9,13 +9,13 @@ from typing import Any
 import numpy as np
 
 from brokers.alerts.models import Change, Rule
+from brokers.metrics.series import store
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
 from brokers.registry import slots
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
-from brokers.series import store
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
 
 START = int(time.time() * 1000) // 60_000 * 60_000 - 3_600_000
 EVERY_MS = 5_000

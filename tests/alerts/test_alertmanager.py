@@ -16,7 +16,7 @@ from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import send_due_notifications, send_test
 from brokers.alerts.models import Alert, Channel, Notification, Recipient, Rule
-from brokers.notifications.compose import create_due_notifications
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver

@@ -20,9 +20,9 @@ from brokers.alerts.channels.form import FormError
 from brokers.alerts.delivery import attempt_delivery, send_due_notifications
 from brokers.alerts.message import Message
 from brokers.alerts.models import Channel, Notification, Rule
-from brokers.clock import now_ms
-from brokers.notifications.compose import create_due_notifications
-from brokers.problems.models import SystemProblem
+from brokers.core.clock import now_ms
+from brokers.findings.models import SystemProblem
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.registry.models import Broker
 from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook

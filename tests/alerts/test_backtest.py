@@ -10,8 +10,8 @@ from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
 from brokers.alerts.selection import RuleScope
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import ObjectIndex
-from brokers.series.metrics import Kind
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll
 from tests.support.builders import make_broker
 

@@ -20,7 +20,7 @@ from brokers.alerts.channels.form import FormError
 from brokers.alerts.channels.webhook.template import render_body
 from brokers.alerts.delivery import attempt_delivery, send_due_notifications, send_test
 from brokers.alerts.message import Message
-from brokers.notifications.compose import create_due_notifications
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import make_alerts, make_rule, make_webhook

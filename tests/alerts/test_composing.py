@@ -17,15 +17,15 @@ from brokers.alerts.links import get_alerts_url
 from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule, Silence
 from brokers.alerts.rule_storage import save_rule
-from brokers.clock import now_ms
-from brokers.notifications.compose import create_due_notifications
-from brokers.notifications.due_check import has_pending_notifications
+from brokers.core.clock import now_ms
+from brokers.core.text import formats
+from brokers.core.units.patterns import escape_glob
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.notifications.compose import create_due_notifications
+from brokers.problems.notifications.due_check import has_pending_notifications
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.units.patterns import escape_glob
 from tests.alerts import histories
 from tests.alerts.rows import NOW, end_alerts, list_notifications, make_alerts, make_rule, make_webhook
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

@@ -22,8 +22,8 @@ from brokers.alerts.delivery import (
 )
 from brokers.alerts.message import Message, deserialize_notification, serialize_notification
 from brokers.alerts.models import Attempt, Channel, Notification
-from brokers.clock import now_ms
-from brokers.notifications.compose import create_due_notifications
+from brokers.core.clock import now_ms
+from brokers.problems.notifications.compose import create_due_notifications
 from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker

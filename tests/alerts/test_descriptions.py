@@ -12,8 +12,8 @@ from brokers.alerts.text.rule_descriptions import (
     format_rule_condition,
 )
 from brokers.metrics.registry import list_metrics
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from tests.support.cases import all_cases
 
 MINUTE = 60_000

@@ -11,13 +11,13 @@ from brokers.alerts.current_values import refresh_alert_values
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
 from brokers.alerts.selection import RuleMatchCache, RuleScope, find_matching_object_ids
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry import slots
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
-from brokers.series.metrics import Kind
 from dashboard.alerts.queries.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.support.builders import make_broker

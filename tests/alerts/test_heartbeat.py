@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from brokers.alerts.address_guard import parse_networks
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
+from brokers.core.clock import now_ms
+from brokers.polling.models import PollState
 from dashboard.problems.system.heartbeat import beat
 from dashboard.problems.system.stalls import POLL_LATE_MS
 from tests.alerts.receivers import http_receiver, status

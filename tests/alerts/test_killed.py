@@ -15,7 +15,7 @@ from django.db import connection
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Alert, Notification
-from brokers.notifications.compose import create_due_notifications
+from brokers.problems.notifications.compose import create_due_notifications
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker

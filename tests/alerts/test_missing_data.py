@@ -10,12 +10,12 @@ from brokers.alerts.document import RuleDocument
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Watch
 from brokers.alerts.text import words
-from brokers.by_broker import clear_broker_caches
+from brokers.core.by_broker import clear_broker_caches
+from brokers.metrics.series.metrics import Kind
 from brokers.registry import slots
 from brokers.registry.models import BrokerObject
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectIndex
-from brokers.series.metrics import Kind
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.alerts.test_windows_and_sums import backtest
 from tests.support.builders import make_broker

@@ -17,7 +17,7 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.webhook.settings import Webhook
 from brokers.alerts.channels.webhook.transport import send_webhook
 from brokers.alerts.message import Message
-from brokers.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
+from brokers.core.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
 from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import Client, get_token_cache

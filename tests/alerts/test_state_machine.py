@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from brokers.alerts.condition import Condition
 from brokers.alerts.state_machine import ActiveAlerts, Stage, advance_alert_states, create_empty_state
-from brokers.lag.state import ConsumerState
-from tests.brokers.states.playing import simulate_states
+from brokers.metrics.lag.state import ConsumerState
+from tests.brokers.metrics.states.playing import simulate_states
 from tests.support.beats import TrafficPhase
 
 ABOVE_100 = Condition(above=100, for_ms=60_000)

@@ -16,12 +16,12 @@ from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Watch
 from brokers.alerts.moving_average import MovingAverage
 from brokers.alerts.text import words
-from brokers.by_broker import clear_broker_caches
-from brokers.incidents.broker_problems import load_broker_problems
-from brokers.incidents.wording import describe_problem
+from brokers.core.by_broker import clear_broker_caches
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.broker_problems import load_broker_problems
+from brokers.problems.incidents.wording import describe_problem
 from brokers.registry import slots
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
 from dashboard.alerts.queries.firing import format_current_alert_values
 from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.alerts.queries.rule_preview import preview_rule

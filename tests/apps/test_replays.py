@@ -11,15 +11,15 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
-from brokers.libraries import find_retry_queues
 from brokers.messages.replay.spec import Target
+from brokers.metrics.series.metrics import Kind
+from brokers.rabbitmq.libraries import find_retry_queues
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.apps.catalog import APPS, App, expect_calls
-from tests.brokers.collect.conftest import Poll, load_detail, read
+from tests.brokers.polling.conftest import Poll, load_detail, read
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url

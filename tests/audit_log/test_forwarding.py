@@ -15,7 +15,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.utils import timezone
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.audit_log import forwarding

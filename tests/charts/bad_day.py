@@ -6,9 +6,9 @@ import math
 
 from django.db import transaction
 
-from brokers.collect.models import BrokerEvent
-from brokers.collect.snapshot.events import EventKind
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
+from brokers.polling.snapshot.events import EventKind
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 
 QUEUES = ("orders", "emails", "invoices", "payouts", "refunds", "exports", "imports", "audit", "search", "<b>sms</b>")

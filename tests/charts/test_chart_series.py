@@ -8,9 +8,9 @@ from typing import Any
 import numpy as np
 import pytest
 
+from brokers.metrics.series import snapshots as reading
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series import snapshots as reading
-from brokers.series.metrics import Kind
 from dashboard.charts.queries import series as chart_series
 from dashboard.charts.queries.series import ChartTarget, is_series_cheap_to_read, read_chart_series
 from dashboard.core.time_range.window import build_rolling_window

@@ -9,8 +9,8 @@ from zoneinfo import ZoneInfo
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import (
     BYS,

@@ -13,7 +13,7 @@ from django.template import Context, Template
 from django.utils.html import json_script
 from playwright.sync_api import Page, expect
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_axes import ChartLine, build_chart_definition
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color

@@ -14,9 +14,9 @@ from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
-from brokers.collect.models import PollState
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.charts.plots.chart_url import ChartSeries
 from tests.charts.conftest import signed_in

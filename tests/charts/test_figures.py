@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from brokers.series.metrics import RATES, Kind, list_readable_metric_names
+from brokers.metrics.series.metrics import RATES, Kind, list_readable_metric_names
 from dashboard.charts.plots.figures import (
     Axis,
     ChartDefinition,

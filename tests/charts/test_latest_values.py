@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import signed_in

@@ -9,12 +9,12 @@ from urllib.parse import parse_qs, urlsplit
 import numpy as np
 import pytest
 
-from brokers import by_broker, clock
+from brokers.core import by_broker, clock
 from brokers.metrics import rolling_ranking
 from brokers.metrics.read import read_ranking_values
+from brokers.metrics.series import snapshots
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.series import snapshots
-from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.plots.chart_url import parse_chart_url

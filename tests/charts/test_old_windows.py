@@ -8,12 +8,12 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
-from brokers.series import upkeep
-from brokers.series.metrics import Kind
-from brokers.series.retention import Retention, set_retention
+from brokers.metrics.series import upkeep
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.retention import Retention, set_retention
 from dashboard.accounts.models import Role
 from dashboard.charts.plots.chart_url import ChartSeries
-from tests.brokers.series.histories import BEGIN, HOUR, MINUTE
+from tests.brokers.metrics.series.histories import BEGIN, HOUR, MINUTE
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

@@ -9,7 +9,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.series.read import Series
+from brokers.metrics.series.read import Series
 from dashboard.charts.plots.figures import WAITING
 from dashboard.charts.plots.points import build_chart_points
 from dashboard.core.cells import to_json_values

@@ -5,9 +5,9 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.series.metrics import Kind
-from brokers.series.rates import compute_rates_with_forward_fill
-from brokers.series.read import HOLDS_MS, read_series
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.rates import compute_rates_with_forward_fill
+from brokers.metrics.series.read import HOLDS_MS, read_series
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.slow

@@ -9,8 +9,8 @@ import pytest
 from django.template import Context, Template
 from django.urls import reverse
 
-from brokers.clock import DAY_MS, HOUR_MS, now_ms
-from brokers.probe.models import ProbeRound
+from brokers.cluster.probe.models import ProbeRound
+from brokers.core.clock import DAY_MS, HOUR_MS, now_ms
 from dashboard.accounts.models import Role
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.cluster.queries.probe.page import _build_duration_chart

@@ -93,7 +93,7 @@ GATE = (*_SEQUENTIAL, *(replace(stage, concurrent=True) for stage in _CONCURRENT
 # The folders of each stage, without the subfolders that another stage lists. The stage `pages` runs all other folders,
 # so a new folder can't be missed.
 FOLDERS = {
-    "messages": "brokers/libraries brokers/messages messages/auto_scans messages/scans",
+    "messages": "brokers/rabbitmq/libraries brokers/messages messages/auto_scans messages/scans",
     "tap": "messages/tap",
     "apps": "apps",
     "replays": "brokers/jobs common/confirmations messages",
@@ -135,10 +135,10 @@ _CONTRACT = (
     "brokers/rabbitmq/test_permission_levels.py",
     # Polling
     "brokers/rabbitmq/test_prometheus.py",
-    "brokers/collect/test_capabilities.py",
-    "brokers/collect/test_definitions.py",
-    "brokers/collect/test_streams.py",
-    "brokers/collect/test_tiers.py",
+    "brokers/polling/test_capabilities.py",
+    "brokers/polling/test_definitions.py",
+    "brokers/polling/test_streams.py",
+    "brokers/polling/test_tiers.py",
     # Changes and their undo
     "operations/test_every_operation.py",
     # Routing, dead-lettering, peeks and replays

@@ -9,18 +9,18 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from brokers import clock
 from brokers.alerts.document import RuleDocument, document_to_rule, rule_to_document
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences
-from brokers.problems.faults import ProblemIdentity
+from brokers.core import clock
+from brokers.core.units.patterns import filter_names
+from brokers.findings.faults import ProblemIdentity
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from brokers.teams.teams_file import dump_teams, import_teams, preview_team_import, read_teams
-from brokers.units.patterns import filter_names
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_url import parse_chart_url

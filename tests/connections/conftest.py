@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.brokers.collect.conftest import read, tick
+from tests.brokers.polling.conftest import read, tick
 
 __all__ = ["read", "tick"]

@@ -10,7 +10,7 @@ from django.test import Client
 
 from dashboard.accounts.models import Role
 from dashboard.common.on_demand import compute_cache_ttl_seconds
-from tests.brokers.collect.conftest import Poll
+from tests.brokers.polling.conftest import Poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html

@@ -9,7 +9,7 @@ from pika.exceptions import ConnectionClosedByBroker
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.connections.queries.handles import hash_connection_name
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in

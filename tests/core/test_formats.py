@@ -9,7 +9,7 @@ import zoneinfo
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.text import formats
+from brokers.core.text import formats
 from tests.support.cases import all_cases
 
 BERLIN = zoneinfo.ZoneInfo("Europe/Berlin")

@@ -7,7 +7,7 @@ import re
 import pytest
 from django.urls import get_resolver
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.core import in_place
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

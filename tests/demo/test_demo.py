@@ -15,7 +15,7 @@ import pytest
 import requests
 from playwright.sync_api import Page, expect
 
-from brokers.collect.state import Condition
+from brokers.polling.state import Condition
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
 from tests.shell.test_accessibility_browser import find_axe_violations

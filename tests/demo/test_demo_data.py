@@ -6,12 +6,12 @@ import numpy as np
 import pytest
 import yaml
 
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.series import store
-from brokers.series.codec import Snapshot
-from brokers.series.metrics import Kind
-from brokers.series.read import read_series
-from brokers.series.upkeep import iter_maintenance_steps
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.metrics.series import store
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import read_series
+from brokers.metrics.series.upkeep import iter_maintenance_steps
 from brokers.teams.models import Team
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo import captures, docker_rabbitmq, history

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
-from brokers.collect.models import PollState
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
+from brokers.polling.models import PollState
 from dashboard.install.checks import broker_check, process_health
 from tests.brokers.jobs.conftest import make_worker, worker
 from tests.support.brokers import TestBroker

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from django.core.management import call_command
 
-from brokers.clock import now_ms
-from brokers.collect import clock_reset
-from brokers.collect.models import PollState
-from brokers.collect.state import BrokerState, Condition
-from brokers.series import store
-from brokers.series.codec import Snapshot
-from brokers.series.models import Snapshot as StoredSnapshot
+from brokers.core.clock import now_ms
+from brokers.metrics.series import store
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.polling import clock_reset
+from brokers.polling.models import PollState
+from brokers.polling.state import BrokerState, Condition
 from dashboard.accounts.models import AuditEntry
 from dashboard.cluster.queries.collector.page import describe_collector_status
 from tests.support.builders import make_broker

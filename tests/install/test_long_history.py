@@ -14,17 +14,17 @@ from brokers.alerts.backtest import load_backtest_objects
 from brokers.alerts.models import Silence
 from brokers.alerts.selection import RuleScope
 from brokers.alerts.tasks import tidy
-from brokers.clock import DAY_MS, now, now_ms
-from brokers.collect.models import PollState
-from brokers.lag.flow import QueueFlow
-from brokers.large_tables import iter_in_pages, list_distinct_values
+from brokers.core.clock import DAY_MS, now, now_ms
+from brokers.core.large_tables import iter_in_pages, list_distinct_values
+from brokers.metrics.lag.flow import QueueFlow
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.retention import Retention, set_retention
 from brokers.metrics.streams import select_stream_ids
+from brokers.polling.models import PollState
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectName, assign_object_ids, save_object_details_and_deletions
-from brokers.series.metrics import Kind
-from brokers.series.retention import Retention, set_retention
 from brokers.timeline.tasks import delete_old_changes
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role, Scope

@@ -15,7 +15,7 @@ from cryptography.fernet import Fernet
 from django.test import Client
 from django.urls import reverse
 
-from brokers.collect.models import PollState
+from brokers.polling.models import PollState
 from dashboard.accounts.rights import Role
 from dashboard.common.process_checks import probe_results, redis_status
 from dashboard.core.config.redis_config import load_redis_config

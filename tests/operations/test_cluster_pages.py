@@ -4,7 +4,7 @@ import pytest
 
 from brokers.rabbitmq.cluster import NodeDetail
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 from tests.support.stream_reader import stalled_stream

@@ -12,7 +12,7 @@ import pytest
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import AuditEntry, Role
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.shell.api.conftest import Api, make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

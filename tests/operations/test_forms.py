@@ -12,7 +12,7 @@ from django.test import Client
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases

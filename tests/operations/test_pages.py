@@ -12,7 +12,7 @@ from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.operations.actions import step_report
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import Page, read_html

@@ -11,15 +11,15 @@ from typing import Any
 import numpy as np
 import pytest
 
-from brokers.collect.models import BrokerEvent, PollState
-from brokers.collect.pacing.reasons import explain_incomplete_totals
-from brokers.collect.snapshot.events import detect_reachability_events
-from brokers.collect.state import Condition
-from brokers.problems.current import get_current_findings
+from brokers.findings.current import get_current_findings
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent, PollState
+from brokers.polling.pacing.reasons import explain_incomplete_totals
+from brokers.polling.snapshot.events import detect_reachability_events
+from brokers.polling.state import Condition
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.cluster.queries.nodes.page import build_broker_page

@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from dashboard.accounts.models import Role
 from dashboard.overview.queries.page import build_overview
 from tests.problems.support import store_poll

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.connections.queries.publishers.page import PublishersPage, fetch_publishers_page
-from tests.brokers.collect.conftest import Poll, read, register, tick
+from tests.brokers.polling.conftest import Poll, read, register, tick
 from tests.overview.publishing import Publishers
 from tests.overview.test_charts import build_overview_view
 from tests.support.builders import make_user

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from tests.problems.support import queue_without_consumers
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 

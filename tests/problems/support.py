@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
-from brokers.clock import now_ms
-from brokers.problems.current import get_current_findings
-from brokers.problems.finding import Finding
+from brokers.core.clock import now_ms
+from brokers.core.severity import Severity
+from brokers.findings.current import get_current_findings
+from brokers.findings.finding import Finding
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
 from dashboard.accounts.rights import Rights
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.problems.queries.page import build_top_problem_rows

@@ -8,17 +8,17 @@ import time
 import pika
 import pytest
 
-from brokers import problem_tasks as tasks
-from brokers.clock import now_ms
-from brokers.detection.clients.drop_causes import Routing, read_publishers
-from brokers.detection.clients.reading import get_api
-from brokers.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.models import DetectorRecord, Occurrence, Source
+from brokers.core.clock import now_ms
+from brokers.findings.models import DetectorRecord, Occurrence, Source
+from brokers.metrics.series.metrics import Kind
+from brokers.problems import tasks
+from brokers.problems.detection.clients.drop_causes import Routing, read_publishers
+from brokers.problems.detection.clients.reading import get_api
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from brokers.timeline.models import ObservedChange
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import read, register, tick
+from tests.brokers.polling.conftest import read, register, tick
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until

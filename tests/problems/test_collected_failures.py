@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.messages import archiving
 from brokers.messages.archive.contents import erase_messages
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans.job import discard_scans

@@ -2,8 +2,8 @@
 
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import VhostDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.pages import Page, signed_in

@@ -11,9 +11,9 @@ from django.utils.module_loading import import_string
 
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.delivery import courier
-from brokers.collect.models import PollState
-from brokers.periodic import runner, watchdog
-from brokers.problems.system import list_system_problems
+from brokers.findings.system import list_system_problems
+from brokers.jobs.periodic import runner, watchdog
+from brokers.polling.models import PollState
 from dashboard import schedule
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_rule, make_webhook
@@ -63,7 +63,7 @@ class Installation:
             return real(*arguments) if arguments and arguments[0] != self.staging.pk else fault()
 
         monkeypatch.setattr(runner, "import_string", lambda path: run if path == task.run else import_string(path))
-        brokers = task.brokers and "brokers.periodic.status.list_broker_ids"
+        brokers = task.brokers and "brokers.jobs.periodic.status.list_broker_ids"
         # A cleanup's real limit is half an hour.
         self.tasks[task.name] = replace(task, is_due="", brokers=brokers, limit_s=min(task.limit_s, 120))
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.incidents.grouping import assign_incidents
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.problems.models import Occurrence, Source
+from brokers.findings.models import Occurrence, Source
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.problems.incidents.grouping import assign_incidents
+from brokers.problems.incidents.problem import Problem, ProblemStatus
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
 from tests.problems.notifications.scene import build_finding
 from tests.problems.support import store_poll
 from tests.support.builders import snapshot_queue

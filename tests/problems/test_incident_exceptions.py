@@ -5,10 +5,10 @@ from __future__ import annotations
 import pika
 import pytest
 
-from brokers.collect.models import PollState
-from brokers.content.models import MaskingRule
 from brokers.jobs.models import Job
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.replay.spec import Target
+from brokers.polling.models import PollState
 from dashboard.accounts.audit import ActionOutcome
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.rows import make_rule

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.teams.models import Membership, Team
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, load_rights

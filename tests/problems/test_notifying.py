@@ -10,10 +10,10 @@ from brokers.alerts.channels.alertmanager.transport import build_alerts
 from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
-from brokers.notifications.compose import create_due_notifications
-from brokers.problems.faults import ProblemIdentity
-from brokers.problems.finding import Finding
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.faults import ProblemIdentity
+from brokers.findings.finding import Finding
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.models import AuditEntry

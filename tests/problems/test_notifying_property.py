@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
-from brokers.by_broker import clear_broker_caches
+from brokers.core.by_broker import clear_broker_caches
 from brokers.registry.selection import NameSelection
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import QUEUES, Cluster, create_teams

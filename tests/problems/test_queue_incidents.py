@@ -6,13 +6,13 @@ import pytest
 
 from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert
-from brokers.clock import DAY_MS, now_ms
-from brokers.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.finding import Finding
-from brokers.problems.models import Occurrence
+from brokers.core.clock import DAY_MS, now_ms
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.models import Occurrence
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.severity import Severity
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, get_problem_statuses, list_problem_rows, store_poll

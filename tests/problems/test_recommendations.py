@@ -6,7 +6,7 @@ from datetime import UTC
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from dashboard.accounts.models import Role
 from dashboard.shell.live.topics import TOPICS
 from tests.problems.support import queue_without_consumers, store_advice, store_poll

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-from brokers.collect.definitions.clients import (
+from brokers.polling.definitions.clients import (
     confirm_stuck_consumers,
     find_queues_without_channel_statistics,
     find_stuck_consumers,

@@ -7,10 +7,10 @@ import pytest
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.links import get_alerts_url
 from brokers.alerts.models import Alert, AlertPhase
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
-from brokers.incidents.tracking import GRACE_MS, record_new_and_resolved_problems
-from brokers.problems.models import Occurrence
+from brokers.core.clock import now_ms
+from brokers.findings.models import Occurrence
+from brokers.polling.models import PollState
+from brokers.problems.incidents.tracking import GRACE_MS, record_new_and_resolved_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems

@@ -10,14 +10,14 @@ from django.test import Client
 
 from brokers.alerts.models import Alert, Rule, Silence
 from brokers.alerts.silences import create_silence
-from brokers.clock import now_ms
-from brokers.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.faults import ProblemIdentity
-from brokers.problems.finding import Finding
-from brokers.problems.models import DetectorRecord, Occurrence, Source
+from brokers.core.clock import now_ms
+from brokers.core.severity import Severity
+from brokers.findings.faults import ProblemIdentity
+from brokers.findings.finding import Finding
+from brokers.findings.models import DetectorRecord, Occurrence, Source
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
-from brokers.severity import Severity
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts import tokens

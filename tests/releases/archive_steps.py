@@ -8,11 +8,11 @@ import zlib
 from itertools import count
 from pathlib import Path
 
+from brokers.core.older_releases import SILENCE_MS, describe_older_process
 from brokers.messages.archive import conversion, segments, upkeep
 from brokers.messages.archive_storage import insert_messages
 from brokers.messages.archiving import archive_messages
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.older_releases import SILENCE_MS, describe_older_process
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.install.backup.restore import restore_backup_from_file

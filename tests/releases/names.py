@@ -14,7 +14,7 @@ from django.core.management import BaseCommand, get_commands, load_command_class
 from brokers.alerts.channels.webhook.template import FIELDS, render_body
 from brokers.alerts.document import RuleDocument
 from brokers.alerts.message import AlertedObject, Message
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from brokers.teams.document import TeamDocument
 from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.core.cells import Cell, ChartPoints, View
@@ -30,7 +30,7 @@ from dashboard.shell.api.urls import api
 from dashboard.shell.list_registry import LISTS
 from dashboard.shell.live import frames, messages
 from dashboard.shell.live.topics import TOPICS
-from tests.brokers.series.histories import BEGIN
+from tests.brokers.metrics.series.histories import BEGIN
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker

@@ -8,8 +8,8 @@ import pytest
 from django.db.migrations.recorder import MigrationRecorder
 from django.utils import timezone
 
-from brokers import clock
-from brokers.older_releases import PROCESS_SUFFIX, SILENCE_MS, describe_older_process
+from brokers.core import clock
+from brokers.core.older_releases import PROCESS_SUFFIX, SILENCE_MS, describe_older_process
 from dashboard.core.config.keys.models import ProcessKeys
 
 pytestmark = pytest.mark.django_db

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.brokers.series.histories import METRICS
+from tests.brokers.metrics.series.histories import METRICS
 from tests.releases.catalog import ENGINES, RELEASES, read_data
 from tests.releases.differences import find_differences
 from tests.releases.installation import Installation

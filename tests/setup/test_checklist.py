@@ -5,13 +5,13 @@ from ipaddress import ip_network
 import pytest
 
 from brokers.alerts.channels.services import update_channel
-from brokers.auto_scans.models import AutoScanQueue, AutoScanRule
-from brokers.clock import now_ms
-from brokers.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
-from brokers.periodic.models import HeartbeatPing, TaskStatus
+from brokers.core.clock import now_ms
+from brokers.jobs.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
+from brokers.jobs.periodic.models import HeartbeatPing, TaskStatus
+from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.setup.queries.checklist import ITEMS, list_item_rows
 from tests.alerts.receivers import http_receiver, status

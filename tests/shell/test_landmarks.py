@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from django.test import Client
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail, NodeDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

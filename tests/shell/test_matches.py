@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from django.utils.html import strip_tags
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import signed_in

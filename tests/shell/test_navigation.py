@@ -6,9 +6,9 @@ import re
 import pytest
 from django.urls import get_resolver
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import NOBODY, load_rights
 from dashboard.common.scope import COOKIE, LISTED_VHOSTS, Scope

@@ -12,10 +12,10 @@ from brokers.access import history
 from brokers.access.models import AccessSeen
 from brokers.access.records import Key, RecordKind
 from brokers.alerts.models import Rule
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Grant, Pin, Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

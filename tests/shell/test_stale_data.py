@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
-from brokers.collect.pacing import last_readings
-from brokers.collect.pacing.last_readings import LastFetches, MetricGroupFetch
-from brokers.collect.pacing.poll_schedule import Tier
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.polling.pacing import last_readings
+from brokers.polling.pacing.last_readings import LastFetches, MetricGroupFetch
+from brokers.polling.pacing.poll_schedule import Tier
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.shell.live.topics import TOPICS

@@ -12,10 +12,10 @@ from collections import Counter
 import pytest
 from django.db import connections
 
-from brokers.auto_scans.models import AutoScanQueue
-from brokers.auto_scans.scheduler import RETRY_MS
-from brokers.by_broker import clear_broker_caches
+from brokers.core.by_broker import clear_broker_caches
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans.models import AutoScanQueue
+from brokers.messages.auto_scans.scheduler import RETRY_MS
 from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
 from tests.support.messages import run_job_inline

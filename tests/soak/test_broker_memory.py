@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pytest
 from django.db import connections
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.messages.export import export_messages
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED

@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from itertools import pairwise, product
 from pathlib import Path
 
-from brokers.lag.state import METRICS, ConsumerState
-from brokers.series.codec import Snapshot, decode_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.lag.state import METRICS, ConsumerState
+from brokers.metrics.series.codec import Snapshot, decode_snapshot
+from brokers.metrics.series.metrics import Kind
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.brokers import (
     TestBroker,

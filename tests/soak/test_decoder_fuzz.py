@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from brokers.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.body import BodyForm
 from tests.messages.content import fuzzing
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 

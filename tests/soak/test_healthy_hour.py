@@ -20,8 +20,8 @@ from brokers.alerts.document import document_to_rule
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
 from brokers.alerts.templates import TEMPLATES
-from brokers.collect.poll import PollOutcome
-from brokers.detection.detectors.advice import collect_configuration_advice
+from brokers.polling.poll import PollOutcome
+from brokers.problems.detection.detectors.advice import collect_configuration_advice
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from tests.soak.size import SOAK_MARKS, choose_size

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from brokers import by_broker
-from tests.brokers.collect.conftest import register
+from brokers.core import by_broker
+from tests.brokers.polling.conftest import register
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support import brokers, lag_judge, lag_run
 from tests.support.aged_load import AgedLoad, build_queue_scenarios

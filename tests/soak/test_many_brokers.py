@@ -25,7 +25,7 @@ from pathlib import Path
 import django
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.brokers import get_test_broker, list_broker_versions
 from tests.support.dashboard_server import free_port
@@ -188,7 +188,7 @@ def _set_up_django(environment: dict[str, str]) -> None:
 def _read_stored_polls(ids: list[int]) -> PollTimes:
     from django.db import connection, transaction
 
-    from tests.brokers.series.histories import samples_stored
+    from tests.brokers.metrics.series.histories import samples_stored
 
     connection.close()  # PostgreSQL may have restarted.
     # Compaction moves polls between tables during the read.

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from brokers.lag.state import ConsumerState
-from brokers.lag.time_lag import LagSource
+from brokers.findings.current import get_current_findings
 from brokers.metrics.current_values import get_metric_column
-from brokers.problems.current import get_current_findings
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.time_lag import LagSource
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.dashboard_server import free_port
 from tests.support.detectors import detect_problems

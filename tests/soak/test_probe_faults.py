@@ -12,8 +12,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from brokers.clock import now_ms
-from brokers.probe.services import ProbeSettings, probe_broker
+from brokers.cluster.probe.services import ProbeSettings, probe_broker
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams

@@ -10,7 +10,7 @@ from multiprocessing.connection import Connection
 
 import pytest
 
-from brokers.probe import flow
+from brokers.cluster.probe import flow
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.endpoint import Endpoint
 from tests.soak.size import SOAK_MARKS, choose_size

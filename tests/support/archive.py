@@ -7,7 +7,7 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.archive.segments import read_segment
 from brokers.messages.archive_storage import insert_messages

@@ -11,17 +11,17 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from brokers.clock import HOUR_MS
-from brokers.collect.claims import NEVER_MS
-from brokers.collect.models import PollState
+from brokers.core.clock import HOUR_MS
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.metrics.series.store import save_snapshot
+from brokers.polling.claims import NEVER_MS
+from brokers.polling.models import PollState
 from brokers.registry import details, slots
 from brokers.registry.credentials import Secrets, encrypt_secrets
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot as StoredSnapshot
-from brokers.series.store import save_snapshot
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.accounts.rights import Rights, Scope
 from tests.support.detectors import detect_problems

@@ -1,4 +1,4 @@
-"""A clock that tests can advance. It replaces the source of `brokers.clock`, in the test's own process only."""
+"""A clock that tests can advance. It replaces the source of `brokers.core.clock`, in the test's own process only."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import pytest
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
-import brokers.clock
+import brokers.core.clock
 
 # Module-level times on the monotonic clock. They are restored with the clock, or they would stay in the future.
 _TIMERS = (
-    "brokers.collect.disk._seen",
+    "brokers.polling.disk._seen",
     "dashboard.core.config.heap._next_trim",
 )
 
@@ -65,9 +65,9 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 
 def install_clock(test_clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    monkeypatch.setattr(brokers.clock, "source", test_clock)
-    monkeypatch.setattr(timezone, "now", brokers.clock.now)
+    monkeypatch.setattr(brokers.core.clock, "source", test_clock)
+    monkeypatch.setattr(timezone, "now", brokers.core.clock.now)
     for name in _TIMERS:
         monkeypatch.setattr(name, import_string(name))
-    monkeypatch.setattr("brokers.periodic.runner._paused_until", {})
+    monkeypatch.setattr("brokers.jobs.periodic.runner._paused_until", {})
     return test_clock

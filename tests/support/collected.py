@@ -8,8 +8,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from brokers.clock import now_ms
-from brokers.collect.state import BrokerState, Condition, PollStatusInputs, determine_broker_state
+from brokers.core.clock import now_ms
+from brokers.polling.state import BrokerState, Condition, PollStatusInputs, determine_broker_state
 from tests.support.waiting import wait_until
 
 _FACTS = """

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.auto_scans.collecting import job
-from brokers.auto_scans.collecting.schedule import start_collecting
-from brokers.auto_scans.models import CollectedQueue, FollowMode
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans.collecting import job
+from brokers.messages.auto_scans.collecting.schedule import start_collecting
+from brokers.messages.auto_scans.models import CollectedQueue, FollowMode
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_startup_actor

@@ -6,12 +6,12 @@ import math
 from collections import Counter
 from collections.abc import Iterable
 
-from brokers.collect.snapshot import counters
+from brokers.metrics.series import store
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.metrics import METRICS, Kind, MetricType
+from brokers.polling.snapshot import counters
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from brokers.series import store
-from brokers.series.codec import Snapshot
-from brokers.series.metrics import METRICS, Kind, MetricType
 from tests.support.known_load import Sums
 
 KINDS = (Kind.BROKER, Kind.VHOST, Kind.EXCHANGE, Kind.QUEUE)

@@ -8,14 +8,14 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
-from brokers.lag.statistics_interval import QueueCounters
-from brokers.lag.time_lag import LagModel, LagSource, compute_lag
-from brokers.lag.time_lag_tracker import does_queue_requeue_at_tail
+from brokers.metrics.lag.statistics_interval import QueueCounters
+from brokers.metrics.lag.time_lag import LagModel, LagSource, compute_lag
+from brokers.metrics.lag.time_lag_tracker import does_queue_requeue_at_tail
+from brokers.metrics.series.codec import decode_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
 from brokers.registry import slots
 from brokers.registry.models import Broker
-from brokers.series.codec import decode_snapshot
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot
 from tests.support.aged_load import MessageTimes
 
 POLL_S = 5.0

@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 
 from django.db import connection
 
-from brokers.clock import now_ms
-from brokers.collect import claims, poll
-from brokers.collect.definitions import refresh as definitions
-from brokers.collect.models import PollState
+from brokers.core.clock import now_ms
+from brokers.polling import claims, poll
+from brokers.polling.definitions import refresh as definitions
+from brokers.polling.models import PollState
 from tests.support.lag_judge import POLL_S
 
 

@@ -11,7 +11,7 @@ from collections import deque
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.rabbitmq.amqp.channel import Confirm, Delivery, ReturnedMessage
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 

@@ -54,12 +54,12 @@ def hang(transactional_db, clock):
 @pytest.fixture(autouse=True)
 def _no_hidden_task_failures(request, monkeypatch):
     """Fail a test in which the runner caught an exception, unless the test is marked `planted_fault`."""
-    monkeypatch.setattr("brokers.periodic.runner._paused_until", {})
-    monkeypatch.setattr("brokers.periodic.runner._next_retry_at", {})
+    monkeypatch.setattr("brokers.jobs.periodic.runner._paused_until", {})
+    monkeypatch.setattr("brokers.jobs.periodic.runner._next_retry_at", {})
     records = []
     handler = logging.Handler(logging.ERROR)
     handler.emit = records.append
-    logger = logging.getLogger("brokers.periodic.parts")
+    logger = logging.getLogger("brokers.jobs.periodic.parts")
     logger.addHandler(handler)
     yield
     logger.removeHandler(handler)

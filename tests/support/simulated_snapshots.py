@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
 
 # Fractions of all queues.
 BUSY = 0.08

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 from tests.support.misbehaving import misbehaving_server, respond_with
 

@@ -7,9 +7,9 @@ from typing import Any
 import pika
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
-from brokers.series.metrics import Kind
 from brokers.teams import storage
 from brokers.teams.models import Team
 from brokers.teams.ownership import OwnedBy, load_owners

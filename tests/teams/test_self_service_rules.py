@@ -10,7 +10,7 @@ import pytest
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
 from brokers.alerts.models import Rule
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry, Role, User

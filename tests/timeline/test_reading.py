@@ -11,12 +11,12 @@ from brokers.access.models import AccessChange
 from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.clock import now_ms
-from brokers.collect.models import BrokerEvent
-from brokers.problems.models import Occurrence
+from brokers.core.clock import now_ms
+from brokers.findings.models import Occurrence
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from brokers.timeline import tasks
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange

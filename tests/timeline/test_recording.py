@@ -5,11 +5,11 @@ from __future__ import annotations
 import pika
 import pytest
 
-from brokers.clock import now_ms
-from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.structs import Consumer, Exchange, Queue, QueueRef, Vhost
-from brokers.series.metrics import Kind
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes
 from dashboard.accounts.audit import get_command_line_actor
@@ -17,7 +17,7 @@ from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.queries import TimelineTarget, read_timeline
-from tests.brokers.collect.conftest import read
+from tests.brokers.polling.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 from tests.support.messages import register_test_broker
 from tests.support.waiting import wait_until

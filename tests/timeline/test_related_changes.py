@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.models import AccessChange
-from brokers.clock import now_ms
-from brokers.collect.models import BrokerEvent
-from brokers.incidents.problem import Problem
-from brokers.problems.faults import ProblemIdentity
+from brokers.core.clock import now_ms
+from brokers.findings.faults import ProblemIdentity
+from brokers.polling.models import BrokerEvent
+from brokers.problems.incidents.problem import Problem
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange
 from dashboard.timeline.queries import TimelineTarget, list_related_changes, read_timeline, select_linked_changes

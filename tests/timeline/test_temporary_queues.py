@@ -7,8 +7,8 @@ import json
 import pytest
 import zstandard
 
-from brokers.clock import now_ms
-from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.core.clock import now_ms
+from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue, QueueRef, Vhost
 from brokers.timeline import tasks
 from brokers.timeline.models import AffectedObject, Baseline, TemporaryQueueSummary

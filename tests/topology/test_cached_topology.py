@@ -7,7 +7,7 @@ from django.test import Client
 
 from brokers.topology import reading
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.support.builders import make_user
 from tests.support.pages import read_html
 

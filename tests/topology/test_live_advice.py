@@ -10,17 +10,17 @@ import pika
 import pytest
 from django.test import Client as Browser
 
-from brokers.clock import now_ms
-from brokers.detection.advice_fixes import build_fix_links
-from brokers.detection.advice_text import describe_advice
-from brokers.detection.detectors.advice import collect_configuration_advice
+from brokers.core.clock import now_ms
+from brokers.problems.detection.advice_fixes import build_fix_links
+from brokers.problems.detection.advice_text import describe_advice
+from brokers.problems.detection.detectors.advice import collect_configuration_advice
 from brokers.rabbitmq.structs import Queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.live_advice import LiveMetrics, get_advice_from_live_metrics
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.problems.support import store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue

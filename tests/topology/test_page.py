@@ -9,9 +9,9 @@ import pika
 import pytest
 from pika.adapters.blocking_connection import BlockingChannel
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from brokers.topology import graph
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from brokers.access.suggestions.vhost_objects import read_vhost_objects
 from brokers.rabbitmq.definitions.comparison import Target, compare_definitions
 from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
-from brokers.suggestions.vhost_objects import read_vhost_objects
 from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.reading import fetch_topology

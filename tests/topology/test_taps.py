@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.definitions import fetch_users_and_permissions
+from brokers.access.suggestions.vhost_objects import read_vhost_objects
 from brokers.rabbitmq.definitions.export import export_definitions
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.cascade import find_cascading_deletions
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.connections import get_management_user_client
-from brokers.suggestions.vhost_objects import read_vhost_objects
 from brokers.topology.reading import fetch_topology
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects

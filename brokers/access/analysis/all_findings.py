@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from brokers import clock
 from brokers.access.analysis.expression_matches import is_simple_regex
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
@@ -19,12 +18,13 @@ from brokers.access.queue_facts import QueueFacts, load_queue_facts
 from brokers.access.queue_findings import drop_covered_findings
 from brokers.access.revert_findings import iter_revert_findings
 from brokers.access.usage_findings import add_usage_findings
+from brokers.core import clock
+from brokers.core.severity import RANKS, Severity
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions, find_typo, has_full_permissions
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
 from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
 from brokers.rabbitmq.permissions.typos import may_have_typo
-from brokers.severity import RANKS, Severity
 
 # Matches expressions with no pitfalls: anchored at the start, with no alternation or glob-style `*`.
 _SOUND: Final = re.compile(r"\^(?:[^$|*]|(?<=\.)\*)*(?:\$$)?")

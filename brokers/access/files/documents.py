@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from brokers.core.text_encoding import FileError, decode_text, parse_json
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
-from brokers.text_encoding import FileError, decode_text, parse_json
 
 UNNAMED: Final = "(unnamed)"
 SECTIONS: Final = ("users", "vhosts", "permissions", "topic_permissions", "exchanges", "queues", "bindings")

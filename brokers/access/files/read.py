@@ -12,11 +12,11 @@ import yaml
 
 from brokers.access.files.documents import RENDER_FIRST, SECTIONS, UNNAMED, PermissionFinder
 from brokers.access.files.tables import read_table
+from brokers.core.text.field_errors import describe_msgspec_error
+from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
+from brokers.core.text_encoding import FileError, decode_text, format_line_and_column, parse_json
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, TopicRow, User, Vhost
-from brokers.text.field_errors import describe_msgspec_error
-from brokers.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
-from brokers.text_encoding import FileError, decode_text, format_line_and_column, parse_json
-from brokers.units.plurals import format_count_with_noun
 
 LARGEST: Final = 200_000_000
 _LARGEST_YAML: Final = 4_000_000

@@ -7,7 +7,7 @@ import re
 from itertools import pairwise
 from typing import Final
 
-from brokers.text_encoding import FileError
+from brokers.core.text_encoding import FileError
 
 _BANNER: Final = re.compile(r'Listing\s(topic\s)?permissions\s(?:for|in)\s(vhost|user)\s"(.*)"[\s.]*')
 _COLUMNS: Final = frozenset({"user", "vhost", "exchange", "configure", "write", "read"})

@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from brokers import clock
 from brokers.access.models import Plan, PlanStep, StepOutcome
 from brokers.access.plans.connections import (
     AffectedConnection,
@@ -18,9 +17,10 @@ from brokers.access.plans.connections import (
 )
 from brokers.access.plans.plan_storage import load_planned_change
 from brokers.access.state import get_management_api
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.units.plurals import format_count_with_noun
 
 # How long clients get to confirm a close.
 _PATIENCE_S: Final = 2.0

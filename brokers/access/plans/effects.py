@@ -7,9 +7,9 @@ from typing import Final
 
 import msgspec
 
-from brokers import clock
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind, Value
+from brokers.core import clock
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from brokers import clock
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import RecordKind, Value
-from brokers.clock import DAY_MS
+from brokers.access.usage.evidence import Usage, read_activity_per_user_and_vhost
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.core.severity import Severity
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.registry.models import Broker
-from brokers.severity import Severity
-from brokers.usage.evidence import Usage, read_activity_per_user_and_vhost
 
 _DAYS: Final = 90
 _MAX_WARNINGS, _NAMED = 50, 3

@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 from django.db.models import Q
 
-from brokers import clock, leases
 from brokers.access import history
 from brokers.access.models import OUTDATED, AccessChange, Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.calls import execute_step, generate_password
@@ -26,7 +25,9 @@ from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import Key, RecordKind, Records, Value, is_same_value
 from brokers.access.signals import plan_finished
 from brokers.access.state import fetch_access_state, fetch_record, fetch_records
-from brokers.leases import Lease
+from brokers.core import clock, leases
+from brokers.core.leases import Lease
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import (
     BrokerError,
     ErrorKind,
@@ -37,7 +38,6 @@ from brokers.rabbitmq.errors import (
     quote_name,
 )
 from brokers.registry.connections import get_management_user_client
-from brokers.units.plurals import format_count_with_noun
 
 # After this long, another process may resume a plan whose process died.
 LEASE_MS: Final = 70_000

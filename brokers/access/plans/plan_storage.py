@@ -9,7 +9,6 @@ from functools import partial
 import msgspec
 from django.db import transaction
 
-from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanStep
 from brokers.access.plans.connections import fetch_affected_connections, group_connections
@@ -22,6 +21,7 @@ from brokers.access.plans.warnings import PlanWarning
 from brokers.access.queue_facts import load_queue_facts
 from brokers.access.records import Change
 from brokers.access.state import fetch_access_state, get_management_api
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker, BrokerObject
 

@@ -16,21 +16,21 @@ from brokers.access.plans.effects import find_access_losses
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.access.records import Key, RecordKind, Value
-from brokers.clock import DAY_MS
-from brokers.large_tables import match_unindexed
-from brokers.rabbitmq.permissions.expression import Engine
-from brokers.registry.models import Broker
-from brokers.suggestions.observed import build_observed_operation
-from brokers.suggestions.vhost_objects import VhostObjects
-from brokers.usage.evidence import (
+from brokers.access.suggestions.observed import build_observed_operation
+from brokers.access.suggestions.vhost_objects import VhostObjects
+from brokers.access.usage.evidence import (
     RecordedOperation,
     Refusal,
     Usage,
     read_activity_per_user_and_vhost,
     read_refused_operations,
 )
-from brokers.usage.models import CoveredPeriod, Observation
-from brokers.usage.operations import UsageOperation, UsageSource
+from brokers.access.usage.models import CoveredPeriod, Observation
+from brokers.access.usage.operations import UsageOperation, UsageSource
+from brokers.core.clock import DAY_MS
+from brokers.core.large_tables import match_unindexed
+from brokers.rabbitmq.permissions.expression import Engine
+from brokers.registry.models import Broker
 
 # A missing permission often shows only at the client's next restart, so refusals are watched for much longer.
 REFUSAL_WATCH_MS, ABSENCE_WATCH_MS = 35 * DAY_MS, 7 * DAY_MS

@@ -15,7 +15,7 @@ from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
 from brokers.access.records import Change, Key, RecordKind, Records, Value, is_same_value
 from brokers.access.state import fetch_access_state
-from brokers.severity import Severity
+from brokers.core.severity import Severity
 
 _NAMED: Final = 3
 # Create vhosts and users first, since other records depend on them. Deletions come last.

@@ -11,11 +11,11 @@ import msgspec
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import Key, RecordKind, Records, Value
+from brokers.core.severity import RANKS, Severity
+from brokers.core.text.names import warn_about_hidden_characters
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex
-from brokers.severity import RANKS, Severity
-from brokers.text.names import warn_about_hidden_characters
-from brokers.units.plurals import format_count_with_noun
 
 _ADMINISTRATOR: Final = "administrator"
 # Tags that allow monitoring the whole broker.

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import re
 
-from brokers import clock
 from brokers.access.models import Plan, PlanStep, Trial
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import RecordKind
-from brokers.access.trials.results import TrialRefusal, read_trial_results
-from brokers.suggestions.observed import build_observed_operation
-from brokers.suggestions.patterns import (
+from brokers.access.suggestions.observed import build_observed_operation
+from brokers.access.suggestions.patterns import (
     escape_literal_name,
     get_literal_prefix,
     has_alternative,
     matches_all_names_with_prefix,
 )
-from brokers.suggestions.vhost_objects import VhostObjects, read_vhost_objects
-from brokers.usage.evidence import read_user_activity
+from brokers.access.suggestions.vhost_objects import VhostObjects, read_vhost_objects
+from brokers.access.trials.results import TrialRefusal, read_trial_results
+from brokers.access.usage.evidence import read_user_activity
+from brokers.core import clock
 
 
 def create_plan_that_allows(

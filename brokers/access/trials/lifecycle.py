@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers import clock
 from brokers.access import history
 from brokers.access.models import MAY_REDUCE_ACCESS, OUTDATED, AccessSeen, Plan, PlanState, Trial
 from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import is_same_value
+from brokers.core import clock
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_management_user_client
 

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from brokers.access.models import MAY_REDUCE_ACCESS, PlanStep, Trial
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.records import RecordKind
+from brokers.access.usage.evidence import RecordedOperation, Usage, read_activity_per_user_and_vhost
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import UsageOperation
+from brokers.access.usage.store import compute_digest
 from brokers.rabbitmq.permissions.expression import Engine
-from brokers.usage.evidence import RecordedOperation, Usage, read_activity_per_user_and_vhost
-from brokers.usage.models import Observation
-from brokers.usage.operations import UsageOperation
-from brokers.usage.store import compute_digest
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from typing import Final
 
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import build_tls_context, check_connection
-from brokers.outbound_proxy.config import PROXY, is_proxy_configured
+from brokers.core.outbound_proxy.config import PROXY, is_proxy_configured
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.rabbitmq.network_errors import translate_network_error
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 import msgspec
 
 from brokers.alerts.channels.base import ChannelKind, Settings
-from brokers.text.field_errors import describe_msgspec_error
+from brokers.core.text.field_errors import describe_msgspec_error
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,11 +21,11 @@ from urllib.parse import urlsplit
 
 from django.conf import settings
 
-from brokers import clock
 from brokers.alerts.address_guard import explain_why_address_is_blocked
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.proxy_guard import check_proxied_url
-from brokers.outbound_proxy.config import OutboundProxy, get_proxy_for
+from brokers.core import clock
+from brokers.core.outbound_proxy.config import OutboundProxy, get_proxy_for
 from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
 from brokers.rabbitmq.endpoint import bracket_ipv6, format_host_port
 from brokers.rabbitmq.errors import truncate_as_single_line

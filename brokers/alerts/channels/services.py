@@ -9,13 +9,13 @@ from cryptography.fernet import InvalidToken
 from django.db import IntegrityError, transaction
 from django.db.models import F
 
-from brokers import clock
 from brokers.alerts.channels.base import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.form import FormError, parse_settings, redact_settings
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule
+from brokers.core import clock
+from brokers.core.severity import ALERT_SEVERITIES
 from brokers.registry.credentials import get_fernet
-from brokers.severity import ALERT_SEVERITIES
 
 _NAME_MOST = 200
 

@@ -31,7 +31,7 @@ from brokers.alerts.prometheus.series import (
     read_series,
     split_identity_join,
 )
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 _FLIPPED: Final = {">": "<", ">=": "<=", "<": ">", "<=": ">=", "==": "==", "!=": "!="}
 _WHOLE_UNITS: Final = {"messages", "count", "bytes", "offsets", "flag"}

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from brokers import clock
 from brokers.alerts.broker_outages import STEP_MS
 from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.document import STATE_MEASURE, RuleDocument
@@ -23,7 +22,8 @@ from brokers.alerts.prometheus.scope import convert_scope
 from brokers.alerts.prometheus.sources import SourceRule
 from brokers.alerts.prometheus.timing import Timing, apply_range
 from brokers.alerts.rules_file import MOST_RULES, RulesFileError, get_field_errors
-from brokers.units.durations import parse_duration_seconds
+from brokers.core import clock
+from brokers.core.units.durations import parse_duration_seconds
 
 _TIME_LIMIT_S: Final = 20
 _MOST_VARIANTS: Final = 20

@@ -1,6 +1,6 @@
 """Converts a label's regular expression to globs that match exactly the same names.
 
-Unlike `brokers.units.patterns.suggest_globs`, this never approximates.
+Unlike `brokers.core.units.patterns.suggest_globs`, this never approximates.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections import deque
 from typing import Final
 
 from brokers.alerts.prometheus.promql import NotConvertibleError
-from brokers.units.patterns import escape_glob
+from brokers.core.units.patterns import escape_glob
 
 MOST_GLOBS: Final = 200
 _PART: Final = re.compile(r"\.[*+]\??|\(\?:|\\.|\[\^?(?:\w-\w|[\w./])+-?\]|.", re.DOTALL)

@@ -10,9 +10,9 @@ import promql_parser as ast
 
 from brokers.alerts.prometheus.globs import convert_regex
 from brokers.alerts.prometheus.promql import UNRENDERED, UNRENDERED_REASON, NotConvertibleError
+from brokers.core.units.patterns import escape_glob
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.units.patterns import escape_glob
 
 NODE_LABELS: Final = frozenset({"instance", "pod", "node", "rabbitmq_node", "host", "hostname", "kubernetes_pod_name"})
 # The labels that divide a broker's data.

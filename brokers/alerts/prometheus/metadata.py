@@ -10,7 +10,7 @@ from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document_fields import LABEL_NAME
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
-from brokers.severity import Severity
+from brokers.core.severity import Severity
 
 _SEVERITIES: Final = {
     **dict.fromkeys(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.alerts.compiled_rule import STALENESS
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 # Only convertible as `time() - timestamp`.
 HEAD_TIMESTAMP: Final = "head_message_timestamp"

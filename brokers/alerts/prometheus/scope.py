@@ -15,7 +15,7 @@ from brokers.alerts.prometheus.labels import (
 )
 from brokers.alerts.prometheus.promql import NotConvertibleError
 from brokers.alerts.prometheus.series import Series
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 _NO_STREAMS: Final = "Warren's total excludes streams."
 # How a vhost's or broker's metric differs from the sum of its queues.

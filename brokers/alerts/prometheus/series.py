@@ -28,7 +28,7 @@ from brokers.alerts.prometheus.promql import (
     remove_parentheses,
     split_comparison,
 )
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 
 NOT_A_THRESHOLD: Final = "The expression is not a comparison of one metric with a number."
 # Each running node has one series with the value 1.

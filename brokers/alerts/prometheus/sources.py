@@ -14,7 +14,7 @@ from typing import Final
 import yaml
 
 from brokers.alerts.rules_file import RulesFileError, report_yaml_errors
-from brokers.nul_characters import replace_nul_characters
+from brokers.core.nul_characters import replace_nul_characters
 
 _RULE_WORD: Final = re.compile("alert|record|condition", re.IGNORECASE)
 _ALERT_KEY: Final = re.compile(r"""\balert["']?\s*:""")

@@ -8,8 +8,8 @@ from typing import Final
 from brokers.alerts.document import LONGEST_WINDOW_MS
 from brokers.alerts.prometheus.conditions import Threshold
 from brokers.alerts.prometheus.promql import NotConvertibleError
+from brokers.core.units.durations import format_rule_duration
 from brokers.metrics.registry import NOW_SPAN_S
-from brokers.units.durations import format_rule_duration
 
 _AVERAGES: Final = {"rate", "increase", "avg_over_time", "deriv"}
 # Warren's current rate already covers this time.

@@ -10,10 +10,10 @@ from brokers.alerts.condition import get_peak_window_ms
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.alerts.text.words import format_metric_value
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.usual.method import NOISE_FLOORS
-from brokers.usual.read import get_usual_ranges_for_one_object, has_usual_range
+from brokers.core.text import formats
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.usual_range.method import NOISE_FLOORS
+from brokers.metrics.usual_range.read import get_usual_ranges_for_one_object, has_usual_range
 
 
 def describe_noise_floor(rule: Rule) -> str:

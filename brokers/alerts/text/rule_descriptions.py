@@ -11,10 +11,10 @@ from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import build_scope
 from brokers.alerts.text import words
 from brokers.alerts.text.effective_threshold import describe_noise_floor
+from brokers.core.text import formats
+from brokers.core.text.formats import format_display_name
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.text.formats import format_display_name
+from brokers.metrics.series.metrics import Kind
 
 PLURALS = {
     Kind.QUEUE: "queues",

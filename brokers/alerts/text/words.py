@@ -6,12 +6,12 @@ import math
 
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.selection import RULE_SLOT
-from brokers.lag.state import ConsumerState
+from brokers.core.text import formats
+from brokers.core.units.numbers import format_number
+from brokers.core.units.patterns import unescape_glob
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.units.numbers import format_number
-from brokers.units.patterns import unescape_glob
+from brokers.metrics.series.metrics import Kind
 
 # Larger values mean "never", because infinity can't be stored in the database.
 _NEVER = 1e299

@@ -6,11 +6,11 @@ from typing import Final
 
 from django.db import connection
 
-from brokers.collect.disk import get_disk_space
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import Compaction
+from brokers.polling.disk import get_disk_space
 
 # A rewrite blocks other writers. Up to this size, it takes a few seconds.
 AUTOMATIC_BYTES: Final = 256 << 20

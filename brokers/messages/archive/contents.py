@@ -9,8 +9,8 @@ from typing import Final
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers import clock
-from brokers.large_tables import match_ids
+from brokers.core import clock
+from brokers.core.large_tables import match_ids
 from brokers.messages.archive import segments
 from brokers.messages.archive.signals import archive_changed
 from brokers.messages.errors import MessageGoneError

@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db.models import Q, QuerySet
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.archive.place_field import match_place_unindexed
 from brokers.messages.archive.segments import can_decrypt
 from brokers.messages.archive.space import load_settings

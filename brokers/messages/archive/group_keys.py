@@ -7,9 +7,9 @@ from typing import Final
 
 from django.db import transaction
 
-from brokers.large_tables import match_ids
+from brokers.core.large_tables import match_ids
 from brokers.messages.archive.segments import lock_keys
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ArchivedMessage
 from brokers.rabbitmq.amqp.channel import Delivery
 

@@ -12,7 +12,7 @@ from django.db import models
 from django.db.models.functions import Cast
 from django.db.models.lookups import In
 
-from brokers.large_tables import match_unindexed
+from brokers.core.large_tables import match_unindexed
 
 SEALED_PLACES: Final = {"here": "sealed", "leaving": "sealed_out"}
 _PLACES: Final = {sealed: place for place, sealed in SEALED_PLACES.items()}

@@ -8,9 +8,9 @@ from typing import Final
 
 from django.db.models import Count, Sum
 
-from brokers.collect.disk import get_disk_space
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveSegment, ArchiveSettings, Place
+from brokers.polling.disk import get_disk_space
 
 # What an archived message's row and index entries take, in addition to its content.
 ROW_BYTES: Final = 400

@@ -9,9 +9,11 @@ from typing import Final
 from django.db import transaction
 from django.db.models import Count
 
-from brokers import clock
-from brokers.batch_delete import delete_in_batches
+from brokers.core import clock
+from brokers.core.batch_delete import delete_in_batches
+from brokers.core.older_releases import describe_older_process
 from brokers.jobs.models import ACTIVE, LIVE, Job
+from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.archive import segments
 from brokers.messages.archive.compaction import compact_if_due
 from brokers.messages.archive.contents import load_contents
@@ -20,8 +22,6 @@ from brokers.messages.archive.space import is_disk_low
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Place
 from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
-from brokers.older_releases import describe_older_process
-from brokers.periodic.parts import record_failure
 
 logger = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
-from brokers.messages.content import validate_message_is_unmasked
+from brokers.messages.content.reading import validate_message_is_unmasked
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 
 # Fields that describe a delivery, not the message.

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, TextIO
 
-from brokers.text_encoding import FileError, parse_json
+from brokers.core.text_encoding import FileError, parse_json
 
 _CHUNK: Final = 1 << 18
 # The length of the longest possible message, with every byte of the body escaped.

@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import IO, Any, Final
 
+from brokers.core.text_encoding import FileError, open_text, read_json
 from brokers.messages.files.formats import FileFormat, convert_dump_queue_message, convert_message
 from brokers.messages.files.json_stream import read_json_values
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.text_encoding import FileError, open_text, read_json
 
 _DUMP_QUEUE_BODY: Final = re.compile(r"msg-\d+")
 _DUMP_QUEUE_METADATA: Final = "-headers+properties.json"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from brokers.libraries import read_failure, read_message
-from brokers.libraries.mapping import NOT_MAPPED, MappedValues
+from brokers.rabbitmq.libraries import read_failure, read_message
+from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, MappedValues
 
 
 class FailureDetails(NamedTuple):

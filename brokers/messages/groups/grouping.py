@@ -13,14 +13,14 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
-from brokers.content.decoding.values import encode_json
-from brokers.libraries import Failure, find_origin, read_failure, read_message
-from brokers.libraries.base import Message
-from brokers.libraries.catalog import is_delay_queue
-from brokers.libraries.mapping import NOT_MAPPED, MappedValues
-from brokers.libraries.traces import LONGEST
+from brokers.messages.content.decoding.values import encode_json
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.deaths import DEATH, FAILED_IN
+from brokers.rabbitmq.libraries import Failure, find_origin, read_failure, read_message
+from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.catalog import is_delay_queue
+from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, MappedValues
+from brokers.rabbitmq.libraries.traces import LONGEST
 
 VERSION: Final = 4
 _QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"

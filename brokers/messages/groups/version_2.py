@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers.libraries import Failure, catalog, generic, symfony
-from brokers.libraries.base import Message, get_text, parse_json
-from brokers.libraries.traces import LONGEST, parse_exception_line
 from brokers.messages.groups.grouping import (
     build_failure_group,
     clean_type_name,
@@ -19,6 +16,9 @@ from brokers.messages.groups.grouping import (
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
 from brokers.rabbitmq.deaths import find_message_origin
+from brokers.rabbitmq.libraries import Failure, catalog, generic, symfony
+from brokers.rabbitmq.libraries.base import Message, get_text, parse_json
+from brokers.rabbitmq.libraries.traces import LONGEST, parse_exception_line
 
 _TRACES: Final = (
     b"x-exception-stacktrace",

@@ -10,15 +10,15 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import unquote
 
-from brokers.libraries import Failure, catalog, masstransit, read_failure
-from brokers.libraries.base import Message
-from brokers.libraries.failures import find_library_record, is_rejection
-from brokers.libraries.mapping import NOT_MAPPED, MappedValues
 from brokers.messages.groups.grouping import group_failure
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.dead_letters import is_named_like_delay_queue
 from brokers.rabbitmq.deaths import DEATH, FAILED_IN, find_message_origin, parse_deaths
+from brokers.rabbitmq.libraries import Failure, catalog, masstransit, read_failure
+from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.failures import find_library_record, is_rejection
+from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, MappedValues
 
 # A queue and a dead-letter reason.
 _Source = tuple[str, str]

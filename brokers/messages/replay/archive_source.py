@@ -8,8 +8,8 @@ from functools import lru_cache
 
 from django.db.models import F, QuerySet
 
+from brokers.core.large_tables import match_ids
 from brokers.jobs.models import LIVE, Job
-from brokers.large_tables import match_ids
 from brokers.messages import archive_storage
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import erase_batch, load_contents, read_content

@@ -8,7 +8,7 @@ from typing import Final
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.space import ROW_BYTES, require_archive_space
 from brokers.messages.archive_storage import insert_messages
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ArchiveFullError, ReplayError
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.batch import Batch, SourceMessage

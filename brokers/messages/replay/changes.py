@@ -8,7 +8,7 @@ from dataclasses import dataclass, fields, replace
 from functools import cache
 from typing import Final, Literal
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.replay.header_edits import is_likely_retry_counter, is_number, iter_header_paths
 from brokers.messages.replay.selection_filter import format_header_value
 from brokers.rabbitmq.amqp.fields import Field, encode_table, encode_value

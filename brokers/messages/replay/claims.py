@@ -9,9 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
-from brokers.libraries import generic
-from brokers.libraries.base import Message
-from brokers.libraries.failures import find_library_record, find_origin, restore_original_exchange
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.deaths import (
     DEATH,
@@ -24,6 +21,9 @@ from brokers.rabbitmq.deaths import (
     Origin,
     parse_deaths_newest_first,
 )
+from brokers.rabbitmq.libraries import generic
+from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.failures import find_library_record, find_origin, restore_original_exchange
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
 
 # An exchange and a routing key.

@@ -15,7 +15,7 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.space import require_archive_space
 from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.archive_storage import insert_messages
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ArchiveFullError, ReplayError
 from brokers.messages.identity import has_message_id
 from brokers.messages.models import ArchivedMessage, Place

@@ -8,13 +8,13 @@ from collections.abc import Collection, Mapping
 from django.db import transaction
 
 from brokers.jobs.models import Job, JobState
-from brokers.libraries import read_message
-from brokers.libraries.base import Message
-from brokers.libraries.failures import is_rejection
 from brokers.messages.replay.claims import read_claims
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.deaths import SENT_BY, SENT_TO
+from brokers.rabbitmq.libraries import read_message
+from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.failures import is_rejection
 
 
 def describe_test_batch(counts: Mapping[str, int]) -> str:

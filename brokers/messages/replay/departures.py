@@ -17,7 +17,7 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.identity import has_message_id
 from brokers.messages.models import ArchivedMessage, Place

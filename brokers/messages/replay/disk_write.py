@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.structs import Queue
 
 # A queue goes idle after 1 to 22 s without a request. That timeout grows if a request wakes the queue within 11 s of

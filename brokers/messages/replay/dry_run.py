@@ -10,7 +10,7 @@ from dataclasses import replace
 import msgspec
 
 from brokers.messages import peeking
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message

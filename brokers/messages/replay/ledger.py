@@ -16,7 +16,7 @@ import msgspec
 from django.db import transaction
 from django.db.models import Q
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.state import load_state
 

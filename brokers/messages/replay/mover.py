@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages import safety_copies
 from brokers.messages.errors import MessagesError

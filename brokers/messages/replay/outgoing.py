@@ -20,11 +20,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.libraries import UnreplayableError, read_message, records_origin, restore_message
-from brokers.libraries.base import Message, Payload
-from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
-from brokers.libraries.failures import ResetHeaders, exclude_received_reports, hash_body_id
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.replay.claims import Address, read_claims
 from brokers.messages.replay.destinations import Destination, DestinationChooser
@@ -54,6 +50,10 @@ from brokers.rabbitmq.deaths import (
     SENT_TO,
     build_origin_headers,
 )
+from brokers.rabbitmq.libraries import UnreplayableError, read_message, records_origin, restore_message
+from brokers.rabbitmq.libraries.base import Message, Payload
+from brokers.rabbitmq.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
+from brokers.rabbitmq.libraries.failures import ResetHeaders, exclude_received_reports, hash_body_id
 from brokers.topology.reading import Topology
 
 # The same for every attempt to send a message, so that consumers can detect duplicates.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from dataclasses import dataclass
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.disk_write import SourceWriteWait

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.outgoing import MessagePreparer

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from brokers.libraries import records_origin
 from brokers.messages.errors import ReplayError
 from brokers.messages.groups import compute_group
 from brokers.messages.identity import compute_digest, hash_message
@@ -20,6 +19,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers
+from brokers.rabbitmq.libraries import records_origin
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.running_job import RunningJob, StopJob
 from brokers.messages import facts, unacked
 from brokers.messages.errors import ReplayError

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.errors import ReplayError

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from brokers.core.text import formats
+from brokers.core.text.formats import format_count
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.result_warnings import format_safety_copies, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import Watch, load_watch
-from brokers.text import formats
-from brokers.text.formats import format_count
 
 
 class Outcome(StrEnum):

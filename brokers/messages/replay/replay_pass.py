@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.groups.former_keys import load_key_versions

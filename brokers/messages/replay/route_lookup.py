@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay.claims import Address
 from brokers.messages.replay.exchanges import TargetExchanges

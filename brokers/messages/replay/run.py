@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import sys
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from brokers import clock
-from brokers.messages.content import Content, ContentReader
+from brokers.core import clock
+from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.death_history import restore_death_header
 from brokers.messages.identity import hash_message
 from brokers.messages.replay.spec import MessageSelection

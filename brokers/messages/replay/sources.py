@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache
 
-from brokers.libraries.base import build_queue_origin
-from brokers.libraries.catalog import derive_work_queue_name, is_delay_queue
-from brokers.libraries.failures import is_rejection
 from brokers.messages.replay.claims import Address, Claims
 from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.dead_letters import is_named_like_delay_queue
 from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.libraries.base import build_queue_origin
+from brokers.rabbitmq.libraries.catalog import derive_work_queue_name, is_delay_queue
+from brokers.rabbitmq.libraries.failures import is_rejection
 from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.replay.batch import ReplayMessage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.routes import Route, Routes, describe_full_queue, describe_unavailable_queue

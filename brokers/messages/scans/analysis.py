@@ -12,7 +12,7 @@ from django.db.models.functions import Length
 from numpy.typing import NDArray
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, renumber

@@ -12,9 +12,10 @@ from typing import Final, NamedTuple
 
 from django.db.models import F
 
-from brokers import clock
+from brokers.core import clock
+from brokers.jobs.periodic.parts import run_part
 from brokers.messages.archive.space import count_messages_by_queue
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.scans import store
 from brokers.messages.scans.archive_index.changes import get_archive_scans, mark_archive_changed
@@ -22,7 +23,6 @@ from brokers.messages.scans.archive_index.editor import IndexEditor
 from brokers.messages.scans.archive_index.update import run_step
 from brokers.messages.scans.extract import get_analysis_version
 from brokers.messages.scans.signals import archive_scanned
-from brokers.periodic.parts import run_part
 from brokers.registry.models import Broker
 
 # The most messages that a request analyzes.

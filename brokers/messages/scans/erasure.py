@@ -9,7 +9,7 @@ import numpy as np
 from django.db import transaction
 
 from brokers.jobs.models import LIVE
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import NEVER_MS, Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.archive import erase_from_archive_scan, is_outdated

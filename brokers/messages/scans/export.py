@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_storage import iter_loaded_messages
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, ScanIndex
 from brokers.messages.scans.segments import iter_messages

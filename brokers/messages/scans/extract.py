@@ -10,9 +10,8 @@ from typing import Final
 
 import msgspec
 
-from brokers.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 from brokers.messages import groups
-from brokers.messages.content import MASK, Content, ContentReader
+from brokers.messages.content.reading import MASK, Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
 from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.replay.outgoing import decode_count
@@ -21,6 +20,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import ORIGIN_HEADERS, REPLAYS, Origin
+from brokers.rabbitmq.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
 _FORMAT: Final = 2

@@ -10,8 +10,9 @@ import msgspec
 import numpy as np
 from django.db.models.fields.json import KT
 
+from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.models import Job
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.messages.replay import dead_lettered_again
@@ -22,7 +23,6 @@ from brokers.messages.scans.extract import summarize_group
 from brokers.messages.scans.index import GroupSummary, ScanIndex, load_summary
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.variants import count_variants, find_shared_text
-from brokers.nul_characters import remove_nul_characters
 
 MAX_GROUPS: Final = 500
 # The key of the group that collects the messages of all further groups.

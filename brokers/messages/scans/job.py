@@ -10,8 +10,9 @@ from typing import Final
 from django.db import IntegrityError
 from django.db.models import Exists, OuterRef, QuerySet
 
-from brokers import clock
-from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.core import clock
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
@@ -27,7 +28,6 @@ from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.signals import queue_scanned
 from brokers.messages.scans.sources import draft_queue_scan
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 
 # After a failed analysis, requests don't start another one for this long.
 _RETRY_MS: Final = 60_000

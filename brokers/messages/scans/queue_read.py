@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from brokers.auto_scans.read import read_whole_queue
 from brokers.jobs.running_job import JobFailedError, RunningJob, StopJob
+from brokers.messages.auto_scans.read import read_whole_queue
 from brokers.messages.errors import MessagesError
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.rabbitmq.errors import BrokerError

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from django.db.models import Q
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 

@@ -16,7 +16,7 @@ from django.db import transaction
 from django.db.models import Count, Max, Q, QuerySet
 from numpy.typing import NDArray
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive_storage import compute_rescue_digest
 from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup

@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 from django.db.models import Max
 
-from brokers.batch_delete import delete_in_batches
-from brokers.content.decoding.values import MAX_BYTES
+from brokers.core.batch_delete import delete_in_batches
+from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans.archive_index.reading import iter_archived_messages
 from brokers.messages.scans.index import ScanIndex, load_index

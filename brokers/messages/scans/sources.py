@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.models import Scan

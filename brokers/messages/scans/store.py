@@ -11,9 +11,9 @@ import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.db.models import Q, QuerySet, Sum
 
-from brokers import clock
-from brokers.batch_delete import delete_in_batches
-from brokers.clock import DAY_MS
+from brokers.core import clock
+from brokers.core.batch_delete import delete_in_batches
+from brokers.core.clock import DAY_MS
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import NEVER_MS, Scan, ScanChunk

@@ -9,7 +9,7 @@ from typing import Final
 
 import numpy as np
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.groups import VERSION
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import Scan, ScanGroup

@@ -6,7 +6,7 @@ import threading
 from collections import deque
 from typing import Final, NamedTuple
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp.channel import Delivery
 
 MAX_MESSAGES: Final = 10_000

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.errors import TapError
 from brokers.messages.tap import queue
 from brokers.messages.tap.bindings import BindingCopy

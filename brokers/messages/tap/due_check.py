@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db.models import QuerySet
 
-from brokers.leases import build_available_lease_filter
+from brokers.core.leases import build_available_lease_filter
 from brokers.messages.models import TapSlot
 
 LEASE_MS: Final = 20_000

@@ -6,11 +6,11 @@ import math
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
+from brokers.core.text.formats import escape_bidi_controls
+from brokers.core.text.wording import join_names
+from brokers.core.units.plurals import pluralize
 from brokers.messages.tap.bindings import BindingCopy, Skipped, SkipReason
 from brokers.messages.tap.source import TapSource
-from brokers.text.formats import escape_bidi_controls
-from brokers.text.wording import join_names
-from brokers.units.plurals import pluralize
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.errors import TapError
 from brokers.messages.tap.bindings import BindingCopy
 from brokers.messages.tap.buffer import TapBuffer

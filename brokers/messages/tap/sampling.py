@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.tap.buffer import TokenBucket
 
 _MISSED_PER_SECOND: Final = 300

@@ -13,8 +13,8 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import clock
-from brokers.leases import Lease, acquire_lease
+from brokers.core import clock
+from brokers.core.leases import Lease, acquire_lease
 from brokers.messages.errors import TapError
 from brokers.messages.models import TapSlot
 from brokers.messages.tap.due_check import LEASE_MS, get_abandoned_slots

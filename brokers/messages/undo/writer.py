@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive import segments, space
 from brokers.messages.errors import ReplayError

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from itertools import takewhile
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.errors import build_close_error, build_frame_too_large_error
 from brokers.rabbitmq.amqp.fields import Table, encode_table

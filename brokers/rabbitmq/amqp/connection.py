@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import cached_property, partial
 from types import TracebackType
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.address import Address

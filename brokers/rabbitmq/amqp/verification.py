@@ -20,7 +20,7 @@ from functools import cached_property
 from http import HTTPStatus
 from typing import Protocol
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.errors import (

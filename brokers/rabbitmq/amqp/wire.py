@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterable
 from typing import Protocol
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.errors import (
     build_close_error,

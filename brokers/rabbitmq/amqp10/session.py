@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect, open_socket
 from brokers.rabbitmq.amqp.errors import (

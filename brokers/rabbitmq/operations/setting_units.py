@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from brokers.units.quantities import parse_whole_quantity
+from brokers.core.units.quantities import parse_whole_quantity
 
 # By policy key, which is a queue argument's name without `x-`.
 SETTING_UNITS: Final = {

@@ -12,13 +12,13 @@ from typing import Final
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.severity import RANKS, Severity
 from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.reach import TOKEN, NameSet, list_anchored_prefixes, matches_every_name
 from brokers.rabbitmq.permissions.typos import Certainty, Repair, repair_expression
-from brokers.severity import RANKS, Severity
 
 PERMISSIONS: Final = ("configure", "write", "read")
 # The findings whose expression matches routing keys instead of names.

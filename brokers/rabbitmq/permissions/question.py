@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.text.field_errors import describe_msgspec_error
+from brokers.core.text.field_errors import describe_msgspec_error
 
 OPERATIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "connect": (),

@@ -7,7 +7,7 @@ from typing import ClassVar
 from django.conf import settings
 from django.db import models
 
-from brokers.clock import HOUR_MS
+from brokers.core.clock import HOUR_MS
 from brokers.registry.models import Broker
 
 LONGEST = 500

@@ -11,8 +11,8 @@ from operator import attrgetter
 
 from django.db import transaction
 
-from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
+from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.access.queries.findings import TITLES

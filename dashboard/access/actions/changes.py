@@ -8,7 +8,7 @@ from django.db import transaction
 
 from brokers.access.models import Plan, PlanStep, StepOutcome
 from brokers.access.plans.plan_storage import load_planned_change
-from brokers.units.plurals import format_count_with_noun
+from brokers.core.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import AuditedAction
 from dashboard.accounts.models import AuditEntry
 from dashboard.common.permission_changes import describe_change

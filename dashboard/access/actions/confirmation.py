@@ -20,12 +20,12 @@ from brokers.access.plans.plan_storage import load_plan_preview, load_planned_ch
 from brokers.access.plans.warnings import list_new_administrators
 from brokers.access.records import Key, RecordKind
 from brokers.access.state import get_management_api
+from brokers.core.severity import Severity
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
-from brokers.severity import Severity
-from brokers.units.plurals import format_count_with_noun
 from dashboard.access.actions.changes import audit_applied_steps
 from dashboard.access.actions.connections import close_connections, count_queues_lost
 from dashboard.accounts.audit import ActionSource, Actor

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from brokers import clock
 from brokers.access.live import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.connection_check import (
@@ -18,13 +17,14 @@ from brokers.access.plans.connection_check import (
 )
 from brokers.access.plans.connections import AffectedConnection
 from brokers.access.state import get_management_api
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.connection_close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import format_name_list
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import RefusedError, require_role

@@ -10,7 +10,6 @@ from typing import Final
 
 from django.db import transaction
 
-from brokers import clock
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
@@ -20,6 +19,7 @@ from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import create_access_plan
 from brokers.access.plans.rollback import create_undo_plan as plan_undo
 from brokers.access.records import Key
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.access.actions import connections

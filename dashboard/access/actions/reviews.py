@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from brokers import clock
 from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
@@ -19,15 +18,16 @@ from brokers.access.live import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError
-from brokers.clock import DAY_MS
+from brokers.access.reviews import decisions, lifecycle, trials
+from brokers.access.reviews.decisions import DecisionInput
+from brokers.access.reviews.lifecycle import NewReview
+from brokers.access.reviews.models import Entry, Review
+from brokers.access.reviews.reading import ReviewData, ReviewError, fetch_permissions_and_usage
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.core.text.wording import format_quantity
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.reviews import decisions, lifecycle, trials
-from brokers.reviews.decisions import DecisionInput
-from brokers.reviews.lifecycle import NewReview
-from brokers.reviews.models import Entry, Review
-from brokers.reviews.reading import ReviewData, ReviewError, fetch_permissions_and_usage
-from brokers.text.wording import format_quantity
 from dashboard.access.queries.reviews.report import build_report, compute_report_checksum, encode_report
 from dashboard.access.queries.reviews.report_members import encode_current_members
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act

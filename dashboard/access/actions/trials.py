@@ -12,12 +12,12 @@ from brokers.access.models import Plan, Trial
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.records import RecordKind
+from brokers.access.reviews.reading import ReviewError
+from brokers.access.reviews.trials import create_plan_and_continue_trial, replace_plan_and_decision
 from brokers.access.trials import lifecycle
 from brokers.access.trials.allowing import create_plan_that_allows
 from brokers.access.trials.results import read_trial_results
 from brokers.rabbitmq.errors import BrokerError
-from brokers.reviews.reading import ReviewError
-from brokers.reviews.trials import create_plan_and_continue_trial, replace_plan_and_decision
 from dashboard.access.actions.changes import summarize_plan_for_audit_log
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role

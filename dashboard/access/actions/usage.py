@@ -5,9 +5,9 @@ Both actions require the administrator role on the broker.
 
 from __future__ import annotations
 
+from brokers.access.usage import settings
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.usage import settings
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
 
@@ -22,7 +22,7 @@ def enable_event_listener(actor: Actor, broker: Broker, vhost: str) -> None:
             raise ActionRefusedError("A vhost name must be 1 to 255 bytes of printable characters.")
         if broker.paused:
             raise ActionRefusedError(f"Polling is paused for {broker.name}. Resume polling first.")
-        from brokers.usage.listener import declare_listener_queue  # noqa: PLC0415 - the web process rarely needs AMQP
+        from brokers.access.usage.listener import declare_listener_queue  # noqa: PLC0415 - the web process rarely needs AMQP
 
         try:
             declare_listener_queue(broker, vhost, settings.get_or_create_queue_name(broker))

@@ -10,7 +10,7 @@ from django.utils.html import strip_tags
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.access.queries.findings import filter_findings, split_open_and_accepted_findings

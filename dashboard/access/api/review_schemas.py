@@ -8,11 +8,11 @@ from typing import Literal
 from ninja import Schema
 from pydantic import Field
 
-from brokers.reviews.decisions import MAX_COMMENT
-from brokers.reviews.models import Entry, Review
-from brokers.reviews.snapshot import AccessSnapshot
-from brokers.suggestions.limits import LIMITS
-from brokers.suggestions.reasons import Basis
+from brokers.access.reviews.decisions import MAX_COMMENT
+from brokers.access.reviews.models import Entry, Review
+from brokers.access.reviews.snapshot import AccessSnapshot
+from brokers.access.suggestions.limits import LIMITS
+from brokers.access.suggestions.reasons import Basis
 from dashboard.access.queries.reviews.visible import ReviewProgress
 from dashboard.core.api.quantities import Days
 from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp

@@ -11,9 +11,9 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.access.analysis.levels import PERMISSIONS
-from brokers.reviews.decisions import DecisionInput
-from brokers.reviews.lifecycle import NewReview
-from brokers.reviews.models import Decision, Review
+from brokers.access.reviews.decisions import DecisionInput
+from brokers.access.reviews.lifecycle import NewReview
+from brokers.access.reviews.models import Decision, Review
 from dashboard.access.actions import reviews as acting
 from dashboard.access.api.plan_schemas import PlanItem, serialize_plan
 from dashboard.access.api.review_schemas import (

@@ -10,7 +10,7 @@ from ninja import Query, Router, Status
 
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import select_running_trials
-from brokers.large_tables import match_unindexed
+from brokers.core.large_tables import match_unindexed
 from dashboard.access.actions import trials as acting
 from dashboard.access.api.trial_schemas import AccessTrial, AllowedOperation, serialize_trial
 from dashboard.access.queries.edits.trial import get_running_trial_or_404

@@ -8,11 +8,11 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers import clock
-from brokers.clock import DAY_MS
+from brokers.access.usage.coverage import read_coverage
+from brokers.access.usage.evidence import PERIOD_MS, read_user_activity
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
 from brokers.registry.models import Broker
-from brokers.usage.coverage import read_coverage
-from brokers.usage.evidence import PERIOD_MS, read_user_activity
 from dashboard.access.actions import usage as acting
 from dashboard.access.queries.usage import load_usage_status
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights

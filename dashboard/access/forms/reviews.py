@@ -10,9 +10,9 @@ from django import forms
 from django.utils import timezone
 
 from brokers.access.analysis.levels import PERMISSIONS
-from brokers.reviews.decisions import MAX_COMMENT, DecisionInput
-from brokers.reviews.lifecycle import NewReview
-from brokers.reviews.models import Decision, Entry
+from brokers.access.reviews.decisions import MAX_COMMENT, DecisionInput
+from brokers.access.reviews.lifecycle import NewReview
+from brokers.access.reviews.models import Decision, Entry
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
 

@@ -9,10 +9,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from concurrent.futures import TimeoutError as NotYetError
 from typing import NamedTuple
 
-from brokers import clock
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_overlapping_usage_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.queue_findings import drop_covered_findings
+from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.queries.findings import split_open_and_accepted_findings
 from dashboard.access.queries.visible_permissions import VisibleAccess

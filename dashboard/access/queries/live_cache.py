@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.live import LiveAccess, fetch_live_access
-from brokers.read_cache import Entry, ReadCache
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import Entry, ReadCache
 from dashboard.accounts.models import AuditEntry
 
 _SHORTEST_S, _LONGEST_S = 2.0, 60.0

@@ -10,7 +10,7 @@ from typing import Final
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 _SHORT_PATTERN: Final = 30
 _STRING_ESCAPES: Final = frozenset("\\'nrtxuUN")

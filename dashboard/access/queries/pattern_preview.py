@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 
 from django.utils.safestring import SafeString
 
-from brokers import clock
 from brokers.access.plans.effects import BUILT_IN
+from brokers.access.usage.evidence import PERIOD_MS, read_user_activity
+from brokers.core import clock
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import find_typo
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
-from brokers.usage.evidence import PERIOD_MS, read_user_activity
 from dashboard.access.queries.markup import render_code
 from dashboard.access.queries.visible_permissions import VisibleAccess
 

@@ -7,8 +7,8 @@ from functools import partial
 from brokers.access import definitions
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.models import Plan
-from brokers.read_cache import Entry, ReadCache
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import Entry, ReadCache
 
 # Users wait for a short read. While a long one is running they see the previous result, unless it is this old.
 _SHORT_S, _OLDEST_S = 0.5, 900.0

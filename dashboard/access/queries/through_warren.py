@@ -13,11 +13,11 @@ import msgspec
 from django.utils.text import capfirst
 
 from brokers.access.analysis.index import PermissionIndex
+from brokers.core.text.wording import join_as_english_list
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.question import Question
 from brokers.registry.models import Broker
-from brokers.text.wording import join_as_english_list
 from dashboard.access.queries.routing_keys import check_routing_key_restriction
 from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.accounts.models import User

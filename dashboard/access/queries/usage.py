@@ -10,16 +10,21 @@ from typing import Final
 
 from django.db.models import Max, QuerySet
 
-from brokers import clock
 from brokers.access.analysis.levels import PERMISSIONS
-from brokers.libraries.generated_names import build_family_regex, get_family, is_fully_generated, is_instance_name
-from brokers.nul_characters import remove_nul_characters, replace_nul_characters
+from brokers.access.usage.coverage import SourceCoverage, read_coverage
+from brokers.access.usage.evidence import PERIOD_MS, RecordedOperation, Usage, read_activity_per_user_and_vhost
+from brokers.access.usage.models import Observation, UsageState
+from brokers.access.usage.operations import FAILURES, UsageOperation, UsageSource
+from brokers.core import clock
+from brokers.core.nul_characters import remove_nul_characters, replace_nul_characters
+from brokers.core.text import formats
+from brokers.rabbitmq.libraries.generated_names import (
+    build_family_regex,
+    get_family,
+    is_fully_generated,
+    is_instance_name,
+)
 from brokers.registry.models import Broker
-from brokers.text import formats
-from brokers.usage.coverage import SourceCoverage, read_coverage
-from brokers.usage.evidence import PERIOD_MS, RecordedOperation, Usage, read_activity_per_user_and_vhost
-from brokers.usage.models import Observation, UsageState
-from brokers.usage.operations import FAILURES, UsageOperation, UsageSource
 
 _SOURCES: Final = {
     UsageSource.POLLING: ("Polling", "Long-lived connections and consumers"),

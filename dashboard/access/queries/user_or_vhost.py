@@ -18,9 +18,9 @@ from brokers.access.analysis.levels import (
     classify_permission_regex,
     list_matching_built_in_exchanges,
 )
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow, TopicRow, User
-from brokers.units.plurals import format_count_with_noun
 from dashboard.access.queries.markup import render_pattern
 
 

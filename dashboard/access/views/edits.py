@@ -12,15 +12,15 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
 from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import OPERATIONS, EditError
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import load_plan_edits, load_planned_change
 from brokers.access.records import Key, RecordKind
+from brokers.access.reviews.models import Review
 from brokers.access.trials.lifecycle import can_run_as_trial, select_running_trials
+from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
-from brokers.reviews.models import Review
 from dashboard.access.actions import plans as acting
 from dashboard.access.actions import reviews
 from dashboard.access.forms.checks import NewPasswordForm

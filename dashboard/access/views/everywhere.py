@@ -8,7 +8,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.access.forms.checks import AllBrokersCheckForm
 from dashboard.access.queries import permission_cache
 from dashboard.access.queries.all_brokers import (

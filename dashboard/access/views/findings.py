@@ -11,10 +11,10 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
 from brokers.access.analysis.fixes import get_finding_key
 from brokers.access.live import REVOKED_ACCESS
+from brokers.core import clock
 from dashboard.access.actions import accepted_risks
 from dashboard.access.forms.checks import AcceptRiskForm
 from dashboard.access.queries.csv_export import build_findings_table

@@ -11,7 +11,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.forms.checks import AccessCheckForm
 from dashboard.access.queries.csv_export import Table, build_permissions_table, generate_access_csv

@@ -17,15 +17,15 @@ from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.reviews.decisions import hash_entries
+from brokers.access.reviews.lifecycle import explain_why_not_closable, find_running_trial
+from brokers.access.reviews.models import Decision, Review
 from brokers.access.trials.lifecycle import select_running_trials
-from brokers.large_tables import match_unindexed
-from brokers.nul_characters import remove_nul_characters
+from brokers.core.large_tables import match_unindexed
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity, format_truncated_list
 from brokers.registry.models import BrokerObject
-from brokers.reviews.decisions import hash_entries
-from brokers.reviews.lifecycle import explain_why_not_closable, find_running_trial
-from brokers.reviews.models import Decision, Review
-from brokers.text import formats
-from brokers.text.wording import format_quantity, format_truncated_list
 from dashboard.access.actions import reviews as acting
 from dashboard.access.actions.reviews import ReviewRefusedError
 from dashboard.access.forms.reviews import DecisionForm, RemainingDecisionsForm, StartReviewForm

@@ -10,7 +10,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.access.actions import reviews as acting
 from dashboard.access.actions.reviews import ReviewRefusedError
 from dashboard.access.forms.reviews import DEFAULT_DAYS

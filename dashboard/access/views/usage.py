@@ -11,8 +11,8 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.usage.operations import UsageOperation
-from brokers.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
+from brokers.access.usage.operations import UsageOperation
+from brokers.access.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
 from dashboard.access.actions import usage
 from dashboard.access.forms.usage import ListenerForm
 from dashboard.access.queries.usage import list_recent_access_failures, load_usage_status

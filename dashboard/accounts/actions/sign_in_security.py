@@ -5,7 +5,7 @@ from __future__ import annotations
 from allauth.mfa.models import Authenticator
 from django.db import transaction
 
-from brokers.units.plurals import pluralize
+from brokers.core.units.plurals import pluralize
 from dashboard.accounts import sessions
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.models import Role, User

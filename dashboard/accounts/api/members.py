@@ -11,7 +11,7 @@ from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import invitations, members
 from dashboard.accounts.actions import members as acting
 from dashboard.accounts.api import member_schemas as shapes

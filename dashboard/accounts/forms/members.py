@@ -12,7 +12,7 @@ from django.core.exceptions import ValidationError
 from django.core.validators import MaxLengthValidator
 from django.http import HttpRequest
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.members import USERNAME_MAX_LENGTH, clean_username
 from dashboard.accounts.models import ApiToken, Permission, Role, User

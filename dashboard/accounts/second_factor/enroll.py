@@ -26,7 +26,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.audit import ActionRefusedError, act, get_request_actor
 from dashboard.accounts.middleware import allow_during_two_factor_setup
 from dashboard.accounts.models import User

@@ -19,7 +19,7 @@ from django.contrib.auth import authenticate
 from django.db import transaction
 from django.http import HttpRequest, QueryDict
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.second_factor.models import CodeAttempts
 from dashboard.accounts.throttle import format_wait_time, get_lockout_duration

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.sso.claims import Profile
 from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.sso.oidc import OidcClient

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import requests
 from allauth.socialaccount.adapter import DefaultSocialAccountAdapter
 
-from brokers.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
 from dashboard.accounts.sso.claims import SsoError
 
 # For connecting and for reading.

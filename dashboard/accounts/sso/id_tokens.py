@@ -11,7 +11,7 @@ from typing import Any
 
 import jwt
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.sso.claims import SsoError, is_storable_claim
 
 CLOCK_SKEW_S = 300

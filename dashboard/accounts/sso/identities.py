@@ -10,9 +10,9 @@ from allauth.mfa.models import Authenticator
 from django.conf import settings
 from django.db import IntegrityError, transaction
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.units.plurals import pluralize
 from brokers.registry.credentials import get_fernet
-from brokers.units.plurals import pluralize
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.models import User

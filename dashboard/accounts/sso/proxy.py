@@ -14,7 +14,7 @@ from django.core.exceptions import MiddlewareNotUsed
 from django.http import HttpRequest
 from django.utils.deprecation import MiddlewareMixin
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.sso.backend import audit_refused_sign_in, start_session
 from dashboard.accounts.sso.claims import Profile, SsoError, clean_group_names, is_storable_claim

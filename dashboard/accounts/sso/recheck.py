@@ -11,7 +11,7 @@ from typing import Any
 
 from cryptography.fernet import InvalidToken
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts.sso.claims import Profile, SsoError
 from dashboard.accounts.sso.http import ProviderDownError, RateLimitError

@@ -8,7 +8,7 @@ from typing import Any
 from django.conf import settings
 from django.db import transaction
 
-from brokers import clock
+from brokers.core import clock
 from brokers.teams.models import Membership
 from dashboard.accounts.audit import ActionSource, Actor, act
 from dashboard.accounts.grant_labels import describe_grant

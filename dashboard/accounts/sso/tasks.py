@@ -6,8 +6,8 @@ from datetime import timedelta
 
 from django.conf import settings
 
-from brokers import clock
-from brokers.periodic.parts import record_failure
+from brokers.core import clock
+from brokers.jobs.periodic.parts import record_failure
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import increment_epoch
 

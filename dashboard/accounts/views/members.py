@@ -15,8 +15,8 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
-from brokers.nul_characters import remove_nul_characters
+from brokers.core import clock
+from brokers.core.nul_characters import remove_nul_characters
 from dashboard.accounts import members
 from dashboard.accounts.actions import members as acting
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

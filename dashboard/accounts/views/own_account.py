@@ -18,7 +18,7 @@ from django.utils.encoding import iri_to_uri
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import invitations, members, sign_ins, tokens
 from dashboard.accounts.audit import ActionRefusedError, act, get_request_actor
 from dashboard.accounts.forms.members import InvitationForm, PasswordForm, SignInForm, TokenForm

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 from django.http import Http404
 
-from brokers import clock
 from brokers.alerts import silences
 from brokers.alerts.models import OPEN, Alert, Rule, Silence
+from brokers.core import clock
+from brokers.core.units.patterns import escape_glob, unescape_glob
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.registry.selection import EVERYTHING, NameSelection
-from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts import members
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

@@ -13,9 +13,9 @@ from brokers.alerts.channels import services
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.delivery import DeliveryResult, send_test
 from brokers.alerts.models import Channel, Rule
+from brokers.core.text.wording import format_truncated_list
 from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
-from brokers.text.wording import format_truncated_list
 from dashboard.accounts.audit import HIDDEN, ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 

@@ -16,7 +16,7 @@ from brokers.alerts import rule_import, rule_storage
 from brokers.alerts.document import RuleDocument, document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
 from brokers.alerts.rules_file import Difference
-from brokers.units.patterns import unescape_glob
+from brokers.core.units.patterns import unescape_glob
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Role

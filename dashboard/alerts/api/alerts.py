@@ -8,10 +8,10 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers import clock
 from brokers.alerts.current_values import refresh_alert_values
 from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.alerts.silences import SilenceError
+from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights

@@ -8,15 +8,15 @@ from typing import Any
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers import clock
 from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
 from brokers.alerts.rule_warnings import list_rule_warnings
-from brokers.clock import DAY_MS
+from brokers.core import clock
+from brokers.core.clock import DAY_MS
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Role

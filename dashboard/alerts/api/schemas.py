@@ -12,9 +12,9 @@ from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
 from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
 from brokers.alerts.text import words
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
-from brokers.units.patterns import unescape_glob
+from brokers.core.severity import Severity
+from brokers.core.units.patterns import unescape_glob
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.schemas import (
     Id,

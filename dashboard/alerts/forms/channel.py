@@ -13,7 +13,7 @@ from brokers.alerts.channels.form import Field, FormError, list_form_fields, par
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
 from brokers.alerts.models import Channel
-from brokers.severity import Severity
+from brokers.core.severity import Severity
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.actions import channels as acting
 from dashboard.core.forms import fields

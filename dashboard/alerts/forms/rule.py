@@ -26,11 +26,11 @@ from brokers.alerts.rule_warnings import find_threshold_warning, list_rule_warni
 from brokers.alerts.rules_file import get_field_errors
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import describe_rule_scope
-from brokers.series.metrics import Kind
-from brokers.severity import ALERT_SEVERITIES, Severity
-from brokers.units.patterns import format_pattern_list, unescape_glob
-from brokers.units.quantities import parse_quantity
-from brokers.usual.read import has_usual_range
+from brokers.core.severity import ALERT_SEVERITIES, Severity
+from brokers.core.units.patterns import format_pattern_list, unescape_glob
+from brokers.core.units.quantities import parse_quantity
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.usual_range.read import has_usual_range
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.alerts.forms.rule_values import (

@@ -10,9 +10,9 @@ from django.http import QueryDict
 from brokers.alerts.compiled_rule import is_alertable_metric
 from brokers.alerts.models import OnMissing, Rule
 from brokers.alerts.text.rule_descriptions import describe_condition
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_display_name
-from brokers.units.durations import format_rule_duration
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.durations import format_rule_duration
+from brokers.metrics.series.metrics import Kind
 from dashboard.alerts.queries.thresholds import (
     KINDS,
     USUAL_SCALES,

@@ -10,7 +10,7 @@ from django.db.models import Count
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import describe_channel_destination
 from brokers.alerts.models import Channel, Notification
-from brokers.text import formats
+from brokers.core.text import formats
 
 # The color of a state is named after its icon, except for these.
 _TONES = {"paused": "idle", "queued": "idle"}

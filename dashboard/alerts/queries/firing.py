@@ -17,8 +17,8 @@ from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import RULE_SLOT
 from brokers.alerts.text.rule_descriptions import format_current_metric_value
 from brokers.metrics.collected import read_metrics_with_collected
-from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.core.cells import Cell, Cells, SparklinePaths
 from dashboard.core.sparkline import HOUR_POINTS, render_sparkline, resample_to_minutes

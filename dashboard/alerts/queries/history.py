@@ -15,14 +15,14 @@ from django.db.models import Case, Count, F, Max, Min, Q, When
 from brokers.alerts.models import Alert, AlertPhase, Change, Notification, Recipient, Rule
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import format_object_count
-from brokers.large_tables import match_unindexed
-from brokers.nul_characters import replace_nul_characters
+from brokers.core.large_tables import match_unindexed
+from brokers.core.nul_characters import replace_nul_characters
+from brokers.core.text import formats
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.queue_links import build_queue_url
+from brokers.core.text.wording import format_day_name
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.text.formats import format_display_name
-from brokers.text.queue_links import build_queue_url
-from brokers.text.wording import format_day_name
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
 

@@ -11,7 +11,7 @@ from brokers.alerts.models import Rule
 from brokers.alerts.prometheus.result import Conversion
 from brokers.alerts.rules_file import Difference
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
-from brokers.text.formats import format_duration
+from brokers.core.text.formats import format_duration
 
 
 @dataclass(frozen=True, slots=True)

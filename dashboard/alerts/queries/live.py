@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.alerts.models import Alert, AlertPhase
-from brokers.large_tables import Unindexed
+from brokers.core.large_tables import Unindexed
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.firing import format_current_alert_values
 from dashboard.alerts.queries.open_alerts import (

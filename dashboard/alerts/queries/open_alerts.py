@@ -12,9 +12,9 @@ from enum import StrEnum
 from brokers.alerts import silences
 from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import Alert, Rule, Silence
-from brokers.large_tables import Unindexed
+from brokers.core.large_tables import Unindexed
+from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.models import Broker
-from brokers.series.work_queues import WorkQueueLookup
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.visible_alerts import FIRING, can_view_alert
 

@@ -6,8 +6,8 @@ from brokers.alerts.channels.services import list_channel_warnings
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
 from dashboard.accounts.rule_access import RuleAccess
 

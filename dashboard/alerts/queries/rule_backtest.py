@@ -15,13 +15,13 @@ from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.alerts.text.rule_descriptions import format_alert_value, format_object_count
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
+from brokers.core.text import formats
+from brokers.core.text.formats import format_display_name
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import find_history_start_ms
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from brokers.series.metrics import Kind
-from brokers.series.read import find_history_start_ms
-from brokers.text import formats
-from brokers.text.formats import format_display_name
 from dashboard.alerts.queries.rule_chart import RuleChart
 from dashboard.alerts.queries.thresholds import format_axis_label, round_threshold
 from dashboard.alerts.queries.worst_object import build_object_chart, choose_object_for_backtest_chart

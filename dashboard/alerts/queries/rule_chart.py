@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.alerts.queries.thresholds import format_axis_label, get_metric_label, round_threshold
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Threshold, Trace, get_series_color

@@ -13,14 +13,14 @@ from brokers.alerts.document import rule_to_document
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
 from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
-from brokers.clock import WEEK_MS
-from brokers.large_tables import Unindexed
+from brokers.core.clock import WEEK_MS
+from brokers.core.large_tables import Unindexed
+from brokers.core.text import formats
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
-from brokers.series.metrics import Kind
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import choose_notification_channels
-from brokers.text import formats
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 
 # Some metrics are read every ten minutes. A rule without a value for longer than this has no data.

@@ -19,11 +19,11 @@ from brokers.alerts.text.rule_descriptions import (
     format_object_count,
     format_rule_condition,
 )
+from brokers.core.severity import Severity
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.wording import format_truncated_list
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
-from brokers.text.formats import format_display_name
-from brokers.text.wording import format_truncated_list
 
 _NAMED = 3
 

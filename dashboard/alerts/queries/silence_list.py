@@ -9,11 +9,11 @@ from fnmatch import fnmatchcase
 from itertools import islice
 
 from brokers.alerts.models import Silence
-from brokers.problems.faults import FINDING_PREFIX
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.wording import format_truncated_list
+from brokers.core.units.patterns import unescape_glob
+from brokers.findings.faults import FINDING_PREFIX
 from brokers.registry.models import Broker
-from brokers.text.formats import format_display_name
-from brokers.text.wording import format_truncated_list
-from brokers.units.patterns import unescape_glob
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
 

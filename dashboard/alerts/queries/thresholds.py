@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.problems import PROBLEMS
+from brokers.core.text import formats
+from brokers.core.units.numbers import format_number
+from brokers.core.units.quantities import parse_quantity
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.units.numbers import format_number
-from brokers.units.quantities import parse_quantity
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_metrics import INTERNAL_METRICS, get_chartable_metrics
 
 # The most commonly used metrics are listed first, in this order.

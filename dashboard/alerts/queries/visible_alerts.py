@@ -9,8 +9,8 @@ from __future__ import annotations
 from django.db.models import Case, F, QuerySet, When
 
 from brokers.alerts.models import Alert, AlertPhase
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
 
 # A recovering alert counts as firing until it is resolved.

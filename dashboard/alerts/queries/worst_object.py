@@ -16,14 +16,14 @@ from brokers.alerts.rule_values import compute_ratios_to_usual_range, read_downt
 from brokers.alerts.samples import MetricSamples
 from brokers.alerts.selection import RULE_SLOT, find_matching_object_ids
 from brokers.alerts.state_machine import Slots
+from brokers.core.text.formats import format_display_name
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.read import rank_objects_by_metric
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import By
+from brokers.metrics.usual_range.read import get_usual_range_for_objects
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex
-from brokers.series.metrics import Kind
-from brokers.series.top import By
-from brokers.text.formats import format_display_name
-from brokers.usual.read import get_usual_range_for_objects
 from dashboard.alerts.queries.rule_chart import RuleChart, build_rule_chart
 from dashboard.charts.plots.explore_url import build_explore_url
 

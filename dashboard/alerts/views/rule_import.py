@@ -17,9 +17,9 @@ from django.views.decorators.http import require_http_methods
 from brokers.alerts import rule_import
 from brokers.alerts.import_file import prepare_import
 from brokers.alerts.rules_file import LARGEST, RulesFileError
+from brokers.core.units.patterns import escape_glob
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.registry.models import Broker
-from brokers.units.patterns import escape_glob
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role, get_request_rights

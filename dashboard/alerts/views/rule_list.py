@@ -9,9 +9,9 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import clock
 from brokers.alerts.templates import NUMBERED_TEMPLATES
-from brokers.nul_characters import replace_nul_characters
+from brokers.core import clock
+from brokers.core.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights

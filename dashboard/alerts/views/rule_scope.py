@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from django.http import HttpRequest
 
 from brokers.alerts.models import Rule
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.patterns import escape_glob
 from brokers.registry.models import Broker
-from brokers.text.formats import format_display_name
-from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.common.links.menu_pages import ALERT_RULES

@@ -14,7 +14,6 @@ from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
 
-from brokers import clock
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import repeat_failed_checks
 from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
@@ -26,9 +25,10 @@ from brokers.alerts.text.rule_descriptions import (
     describe_rule_settings,
     format_rule_condition,
 )
-from brokers.series.metrics import Kind
+from brokers.core import clock
+from brokers.core.units.patterns import escape_glob, format_pattern_list
+from brokers.metrics.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.units.patterns import escape_glob, format_pattern_list
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin, require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -10,9 +10,9 @@ from typing import Any
 from django.db.models import Exists, OuterRef, Q, QuerySet, Subquery
 from django.db.models.lookups import IsNull
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.large_tables import list_distinct_values, match_unindexed
 from brokers.jobs.models import LIVE, Job
-from brokers.large_tables import list_distinct_values, match_unindexed
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.action_names import build_action_filter, get_main_name

@@ -11,12 +11,12 @@ from ninja import Query, Router, Schema
 from numpy.typing import NDArray
 from pydantic import Field
 
-from brokers import clock
-from brokers.collect.models import PollState
+from brokers.core import clock
 from brokers.metrics.read import Series, read_metrics
 from brokers.metrics.registry import list_metric_names
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.api.streaming import build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404

@@ -10,15 +10,15 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers import clock
 from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
-from brokers.clock import HOUR_MS
+from brokers.core import clock
+from brokers.core.clock import HOUR_MS
 from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import build_deleted_filter, iter_objects
-from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights

@@ -10,11 +10,11 @@ from typing import Annotated
 from ninja import Schema
 from pydantic import Field
 
-from brokers.clock import HOUR_MS
+from brokers.core.clock import HOUR_MS
+from brokers.core.units.times import parse_time_ms
 from brokers.metrics.registry import list_metric_names
-from brokers.series.metrics import Kind
-from brokers.series.read import DEFAULT_POINTS
-from brokers.units.times import parse_time_ms
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import DEFAULT_POINTS
 from dashboard.common.api.metric_names import list_default_metrics
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.quantities import accept_text

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from brokers.metrics.read import SeriesByObject, read_metrics, read_metrics_by_object
 from brokers.metrics.registry import list_metric_names
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest

@@ -7,7 +7,7 @@ from functools import cache
 
 from brokers.metrics import registry
 from brokers.metrics.registry import Form, MetricAggregation, MetricDefinition
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.figures import UNKNOWN, Axis
 
 _AXES = {

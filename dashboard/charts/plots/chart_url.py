@@ -25,10 +25,10 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 from urllib.parse import quote, unquote, urlencode
 
+from brokers.core.units.quantities import parse_whole_quantity
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import By
 from brokers.registry.selection import EVERYTHING, NameSelection
-from brokers.series.metrics import Kind
-from brokers.series.top import By
-from brokers.units.quantities import parse_whole_quantity
 from dashboard.charts.plots.chart_metrics import MetricStyle, get_chartable_metrics
 from dashboard.charts.plots.limits import LEVELS, NO_LIMITS, Limits, parse_limits
 from dashboard.core.ids import parse_id

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from django.urls import reverse
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 
 import msgspec
 
-from brokers.series.metrics import Kind, list_readable_metric_names
+from brokers.metrics.series.metrics import Kind, list_readable_metric_names
 
 UNKNOWN = "unknown"
 PALETTE_SIZE = 10

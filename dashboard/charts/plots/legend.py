@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
 from dashboard.core.cells import ChartPoints
 

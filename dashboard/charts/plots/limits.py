@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers.units.numbers import format_number
-from brokers.units.quantities import parse_quantity
+from brokers.core.units.numbers import format_number
+from brokers.core.units.quantities import parse_quantity
 from dashboard.charts.plots.chart_metrics import MetricStyle
 from dashboard.charts.plots.figures import Threshold
 from dashboard.charts.plots.legend import format_axis_value

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.series.read import Series
-from brokers.text import formats
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.core.text import formats
+from brokers.metrics.series.read import Series
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.core.cells import ChartPoints
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import msgspec
 from django.utils import timezone
 
-from brokers.series.rates import LATE_POLL_MS
+from brokers.metrics.series.rates import LATE_POLL_MS
 from dashboard.charts.plots.figures import ChartDefinition, Threshold
 from dashboard.core.cells import ChartPoints
 

@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from brokers.series.rates import compute_gap_limit_ms
-from brokers.text import formats
+from brokers.core.text import formats
+from brokers.metrics.series.rates import compute_gap_limit_ms
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.plots.points import build_points_by_chart, describe_resolution

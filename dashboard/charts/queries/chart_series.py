@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.plurals import pluralize
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_display_name
-from brokers.units.plurals import pluralize
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import ChartLine
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from django.urls import reverse
 
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
+from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_metrics import NEVER, get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.plots.figures import Trace

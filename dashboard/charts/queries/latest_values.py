@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 
 from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, get_metric_column
 from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
-from brokers.series.gaps import has_gap_since
-from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.gaps import has_gap_since
+from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.core.batch import run_query_once_per_batch

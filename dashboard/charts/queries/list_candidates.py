@@ -10,13 +10,13 @@ import numpy as np
 from django.db.models import Q
 from numpy.typing import NDArray
 
-from brokers.by_broker import BrokerCache
-from brokers.health.details import get_queue_traits
+from brokers.core.by_broker import BrokerCache
+from brokers.findings.health.details import get_queue_traits
+from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject, build_deleted_filter, iter_objects
-from brokers.series.metrics import Kind
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.text import formats
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.metrics.current_values import get_metric_column
-from brokers.series.metrics import Kind
-from brokers.series.top import select_values
-from brokers.text import formats
-from brokers.units.plurals import format_count_with_noun
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import select_values
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import MetricStyle
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking

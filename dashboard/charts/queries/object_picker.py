@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from heapq import nsmallest
 from operator import itemgetter
 
+from brokers.core.text.formats import format_display_name
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import KnownObject
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import MetricStyle, get_all_chartable_metrics, list_object_kinds_with_metric
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking

@@ -13,8 +13,8 @@ import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
 
-from brokers.text import formats
-from brokers.usual.read import has_usual_range
+from brokers.core.text import formats
+from brokers.metrics.usual_range.read import has_usual_range
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.plots.chart_metrics import NEVER

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_display_name
-from brokers.units.patterns import explain_pattern_mistake
+from brokers.core.text.formats import format_display_name
+from brokers.core.units.patterns import explain_pattern_mistake
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import BYS, MOST_SERIES, ChartSeries, ChartUrl, TopRanking

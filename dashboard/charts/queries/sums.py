@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.incidents.substitutes import find_duplicates
+from brokers.core.text.formats import format_display_name
 from brokers.metrics.read import Series
-from brokers.series.metrics import Kind
-from brokers.series.read import find_history_start_ms
-from brokers.text.formats import format_display_name
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import find_history_start_ms
+from brokers.problems.incidents.substitutes import find_duplicates
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import ChartLine
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

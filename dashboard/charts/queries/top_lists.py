@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.rolling_ranking import get_ranking, split_rolling_range
-from brokers.series.metrics import Kind
-from brokers.series.top import RankingValues, select_values
-from brokers.units.plurals import format_count_with_noun
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.top import RankingValues, select_values
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_url import ChartSeries, TopRanking
 from dashboard.charts.queries.list_candidates import Candidates, build_series, find_candidates

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.clock import DAY_MS, WEEK_MS
-from brokers.text import formats
-from brokers.usual.method import UsualRange
-from brokers.usual.read import get_usual_ranges_for_one_object
+from brokers.core.clock import DAY_MS, WEEK_MS
+from brokers.core.text import formats
+from brokers.metrics.usual_range.method import UsualRange
+from brokers.metrics.usual_range.read import get_usual_ranges_for_one_object
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.core.cells import ChartPoints

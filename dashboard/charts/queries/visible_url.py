@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from brokers.core.units.patterns import filter_names
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
-from brokers.units.patterns import filter_names
 from dashboard.accounts.rights import Rights, Role
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking

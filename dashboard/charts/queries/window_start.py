@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.series.read import find_history_start_ms
+from brokers.metrics.series.read import find_history_start_ms
 from dashboard.core.batch import run_query_once_per_batch
 
 

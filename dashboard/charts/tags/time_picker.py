@@ -9,7 +9,7 @@ from django import template
 from django.http import HttpRequest
 from django.utils.encoding import escape_uri_path
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.charts.queries.cards import Charts
 from dashboard.core.time_range.carried import get_range_pages_pattern
 from dashboard.core.time_range.period import Period, format_range_name

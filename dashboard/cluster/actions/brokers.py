@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from django.db import transaction
 
-from brokers import clock
 from brokers.alerts import rule_storage
+from brokers.core import clock
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.core.units.plurals import format_count_with_noun, format_message_count
+from brokers.metrics.series.read import find_history_start_ms
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS, DecryptionError, Secrets
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput, load_broker_settings
-from brokers.series.read import find_history_start_ms
 from brokers.teams import storage as team_storage
-from brokers.text import formats
-from brokers.text.wording import format_quantity
 from brokers.topology.models import DefinitionsCopy
-from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role

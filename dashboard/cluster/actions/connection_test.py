@@ -7,14 +7,14 @@ import queue
 import threading
 from dataclasses import dataclass
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text import formats
 from brokers.rabbitmq import connect_check
 from brokers.rabbitmq.connect_check import ConnectionCheck
 from brokers.rabbitmq.connect_verdicts import FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.settings import BrokerInput, build_endpoint
-from brokers.text import formats
 
 logger = logging.getLogger(__name__)
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from brokers.core.text_encoding import FileError, read_json
 from brokers.rabbitmq.definitions.comparison import Comparison, Target, compare_definitions
 from brokers.rabbitmq.definitions.document import DefinitionsError, validate_document
 from brokers.rabbitmq.definitions.export import export_definitions, fetch_default_queue_type
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
-from brokers.text_encoding import FileError, read_json
 from brokers.topology import definition_backups
 from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.audit import ActionRefusedError, Actor

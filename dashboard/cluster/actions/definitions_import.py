@@ -11,7 +11,8 @@ from typing import Final
 from django.db import transaction
 from django.http import Http404
 
-from brokers.clock import HOUR_MS
+from brokers.core.clock import HOUR_MS
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
@@ -20,7 +21,6 @@ from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores
 from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS
 from brokers.registry.models import Broker
 from brokers.topology import definition_uploads
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, AuditedAction, act, get_startup_actor
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.definitions.comparison import Difference, Status, compare_definitions
 from brokers.rabbitmq.definitions.import_calls import import_records_and_yield_failures
 from brokers.rabbitmq.definitions.import_plan import Batch, plan_import, plan_user_restore
@@ -13,7 +14,6 @@ from brokers.rabbitmq.definitions.sections import USERS, VHOSTS
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, RejectedError, truncate_as_single_line
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.secrets import hide_secrets
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.cluster.actions.definitions import fetch_definitions_for_comparison
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access

@@ -7,10 +7,10 @@ from dataclasses import asdict
 
 from django.db import transaction
 
+from brokers.cluster.probe.load import runs
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.probe.load import runs
-from brokers.probe.load.settings import LoadTestSettings
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role

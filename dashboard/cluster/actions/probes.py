@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-from brokers.collect.fetching.capability_cache import decode_capabilities
-from brokers.collect.models import PollState
-from brokers.probe import services
-from brokers.probe.due_check import EVERY_MS
-from brokers.probe.flow import PROTOCOLS
-from brokers.probe.models import ProbePlan, ProbeRound
-from brokers.probe.services import ProbeSettings
+from brokers.cluster.probe import services
+from brokers.cluster.probe.due_check import EVERY_MS
+from brokers.cluster.probe.flow import PROTOCOLS
+from brokers.cluster.probe.models import ProbePlan, ProbeRound
+from brokers.cluster.probe.services import ProbeSettings
+from brokers.polling.fetching.capability_cache import decode_capabilities
+from brokers.polling.models import PollState
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act

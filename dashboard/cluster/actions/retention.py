@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-from brokers.series.retention import Retention, set_retention
-from brokers.text import formats
+from brokers.core.text import formats
+from brokers.metrics.series.retention import Retention, set_retention
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 from dashboard.cluster.queries.retention import ResolutionDiskUsage, RetentionPlan

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 from pydantic import Field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.registry.settings import BrokerInput
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights

@@ -9,9 +9,9 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema, Status
 from pydantic import ConfigDict, Field
 
-from brokers.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
-from brokers.probe.load.settings import NUMBERS, LoadTestSettings
-from brokers.probe.load.tally import LoadFigures
+from brokers.cluster.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
+from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
+from brokers.cluster.probe.load.tally import LoadFigures
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
 from dashboard.accounts.rights import Role

@@ -8,8 +8,8 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.probe.models import ProbeRound
-from brokers.probe.services import ProbeSettings
+from brokers.cluster.probe.models import ProbeRound
+from brokers.cluster.probe.services import ProbeSettings
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.cluster.actions import probes as acting

@@ -10,9 +10,9 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.readiness.changes import UpgradeEffect
-from brokers.readiness.checks import AffectedKind
-from brokers.readiness.releases import format_release
+from brokers.cluster.readiness.changes import UpgradeEffect
+from brokers.cluster.readiness.checks import AffectedKind
+from brokers.cluster.readiness.releases import format_release
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula

@@ -8,7 +8,7 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import ConfigDict, Field
 
-from brokers.series.retention import get_broker_retention
+from brokers.metrics.series.retention import get_broker_retention
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from brokers.probe.load.settings import NUMBERS, QUEUE_TYPES, LoadTestSettings
+from brokers.cluster.probe.load.settings import NUMBERS, QUEUE_TYPES, LoadTestSettings
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 

@@ -6,7 +6,7 @@ from dataclasses import asdict
 
 from django.http import QueryDict
 
-from brokers.series.retention import Retention
+from brokers.metrics.series.retention import Retention
 from dashboard.cluster.queries.retention import FIELDS, parse_retention_form
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form

@@ -9,11 +9,10 @@ from itertools import pairwise
 from django.db.models import Min, Sum
 from django.db.models.functions import Length
 
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.registry.models import Broker
-from brokers.series.levels import Level
-from brokers.series.models import Snapshot, Span
-from brokers.series.retention import (
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.models import Snapshot, Span
+from brokers.metrics.series.retention import (
     LEAST_RAW_H,
     MOST_DAYS,
     Retention,
@@ -23,6 +22,7 @@ from brokers.series.retention import (
     measure_disk_usage,
     validate_retention,
 )
+from brokers.registry.models import Broker
 
 
 @dataclass(frozen=True, slots=True)

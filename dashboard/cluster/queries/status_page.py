@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from brokers.text.wording import format_quantity
+from brokers.core.text.wording import format_quantity
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.page import CollectorPage, build_collector_page
 from dashboard.core.cells import Cell, Cells, View, hash_static_content

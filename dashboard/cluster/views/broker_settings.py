@@ -16,7 +16,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker

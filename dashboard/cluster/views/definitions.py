@@ -17,10 +17,10 @@ from django.utils import timezone
 from django.utils.http import urlencode
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.large_tables import match_unindexed
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
-from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.definitions.comparison import Comparison, Status, Target, compare_definitions
 from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError
 from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores

@@ -11,9 +11,9 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
-from brokers.probe.flow import PROTOCOLS
-from brokers.probe.services import ProbeSettings
+from brokers.cluster.probe.flow import PROTOCOLS
+from brokers.cluster.probe.services import ProbeSettings
+from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

@@ -13,8 +13,8 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_GET, require_http_methods
 
-from brokers.probe.load.runs import LoadTestRun, list_load_test_jobs
-from brokers.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe.load.runs import LoadTestRun, list_load_test_jobs
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role

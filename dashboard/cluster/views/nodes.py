@@ -12,11 +12,11 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_list_url
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
-from brokers.text.queue_links import build_queue_list_url
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.queries.nodes.charts import build_broker_charts, read_broker_chart_points

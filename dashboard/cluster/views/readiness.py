@@ -9,8 +9,8 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_safe
 
-from brokers.readiness import releases
-from brokers.text import formats
+from brokers.cluster.readiness import releases
+from brokers.core.text import formats
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.api.readiness import export_report_as_csv

@@ -12,9 +12,9 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST
 
+from brokers.core.text import formats
+from brokers.metrics.series.retention import get_broker_retention
 from brokers.registry.models import Broker
-from brokers.series.retention import get_broker_retention
-from brokers.text import formats
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -12,7 +12,7 @@ from ninja import Router, Schema
 from ninja.params.functions import Query
 from pydantic import Field, create_model
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.common.lists.listing import Listing, RowData

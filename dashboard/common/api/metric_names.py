@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from brokers.metrics.registry import Form, get_metric_definition, list_metrics
-from brokers.series.collected import COLLECTED_METRICS
-from brokers.series.metrics import Kind
+from brokers.metrics.series.collected import COLLECTED_METRICS
+from brokers.metrics.series.metrics import Kind
 
 # Clients may read columns by position, so metrics added after the first release come last.
 _LATER = {

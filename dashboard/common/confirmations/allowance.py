@@ -10,7 +10,7 @@ from typing import Any, Self
 
 import msgspec
 
-from brokers.units.plurals import format_message_count
+from brokers.core.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.common.confirmations.preview import Loss
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from brokers.metrics.current_values import get_metric_column
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 
 # These actions take only the messages that were counted, so new messages don't invalidate their confirmation.

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from brokers import clock
-from brokers.units.plurals import format_message_count
+from brokers.core import clock
+from brokers.core.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.models import Confirmation

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from brokers.core.units.plurals import format_message_count
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 
 _LISTED: Final = 12
 

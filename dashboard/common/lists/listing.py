@@ -10,9 +10,9 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 import msgspec
 from django.urls import reverse
 
+from brokers.core.text import formats
+from brokers.core.text.formats import format_display_name
 from brokers.rabbitmq.operations.operation import Operation
-from brokers.text import formats
-from brokers.text.formats import format_display_name
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, Tag
 from dashboard.common.lists.query import ListQuery, describe_invalid_params, parse_list_query

@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Generic
 
-from brokers.collect.state import Condition
+from brokers.core.text import formats
+from brokers.core.text.wording import format_truncated_list
+from brokers.polling.state import Condition
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.text import formats
-from brokers.text.wording import format_truncated_list
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.columns import Column, ColumnHeader, build_headers, get_visible_columns

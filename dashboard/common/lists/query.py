@@ -13,7 +13,7 @@ from functools import cache
 from typing import Any, TypeVar, cast
 from urllib.parse import urlencode
 
-from brokers.text.wording import join_as_english_list
+from brokers.core.text.wording import join_as_english_list
 
 # Page sizes that a page offers; the first is the default.
 PAGE_SIZES = (50, 100, 200)

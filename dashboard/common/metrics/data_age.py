@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from brokers.collect.models import PollState
-from brokers.collect.pacing import last_readings
-from brokers.collect.pacing.poll_schedule import Tier
-from brokers.collect.state import BrokerState, Condition, get_broker_state
+from brokers.polling.models import PollState
+from brokers.polling.pacing import last_readings
+from brokers.polling.pacing.poll_schedule import Tier
+from brokers.polling.state import BrokerState, Condition, get_broker_state
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role

@@ -12,17 +12,17 @@ from typing import ClassVar
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.collect.pacing.reasons import redact_cluster_details
-from brokers.collect.state import BrokerState
-from brokers.health.broker_facts import BrokerFacts, load_broker_facts
-from brokers.health.summary import NAN
+from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
+from brokers.findings.health.summary import NAN
+from brokers.metrics.series.current import get_metric_values_for_objects
+from brokers.metrics.series.latest_snapshot import SPARK_STEP_MS, LatestMetrics, LatestSnapshot
+from brokers.metrics.series.metrics import RATES, SELDOM, Kind
+from brokers.metrics.series.rates import GAP_CADENCES, compute_rates_with_forward_fill, forward_fill_gauge
+from brokers.polling.pacing.reasons import redact_cluster_details
+from brokers.polling.state import BrokerState
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.registry.models import Broker
-from brokers.series.current import get_metric_values_for_objects
-from brokers.series.latest_snapshot import SPARK_STEP_MS, LatestMetrics, LatestSnapshot
-from brokers.series.metrics import RATES, SELDOM, Kind
-from brokers.series.rates import GAP_CADENCES, compute_rates_with_forward_fill, forward_fill_gauge
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
 from dashboard.core.batch import run_query_once_per_batch

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
+from brokers.core.text import formats
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import RATES, Kind
-from brokers.text import formats
+from brokers.metrics.series.metrics import RATES, Kind
 from dashboard.core.cells import Cell
 from dashboard.core.lag_accuracy import ABOUT, AT_LEAST, COUNTERS, OFFSETS, TIMESTAMP, format_lag_with_accuracy
 

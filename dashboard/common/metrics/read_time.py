@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 from dashboard.core.cells import Cell
 
 

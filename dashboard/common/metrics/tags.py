@@ -10,7 +10,7 @@ from django import template
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.core.cell_markup import render_cell
 from dashboard.core.cells import Cell
 

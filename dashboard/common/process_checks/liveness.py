@@ -11,7 +11,7 @@ import os
 import threading
 from contextlib import suppress
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.common.process_checks.liveness_protocol import PIPE_VARIABLE, STACKS_SIGNAL
 
 REPORT_INTERVAL_S = 2.0

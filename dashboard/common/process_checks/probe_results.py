@@ -7,7 +7,7 @@ import os
 from functools import cache
 from pathlib import Path
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.common.process_checks import liveness
 
 MAX_AGE_S = {"ready": 45, "live": 120}

@@ -10,9 +10,9 @@ from functools import cache
 
 from django.conf import settings
 
-from brokers import clock
-from brokers.collect import clock_reset
-from brokers.collect.state import BrokerState
+from brokers.core import clock
+from brokers.polling import clock_reset
+from brokers.polling.state import BrokerState
 from dashboard.common.process_checks.finding import Finding
 from dashboard.common.process_checks.presence import check_presence
 from dashboard.common.process_checks.redis_check import check_redis

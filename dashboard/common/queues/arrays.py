@@ -16,16 +16,16 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.by_broker import BrokerCache
+from brokers.core.by_broker import BrokerCache
 from brokers.metrics.current_values import get_metric_column
+from brokers.metrics.series.collected import include_collected
+from brokers.metrics.series.current import compute_total_messages
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
+from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.details import QueueDetail
 from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.registry.slots import KnownObject
-from brokers.series.collected import include_collected
-from brokers.series.current import compute_total_messages
-from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
-from brokers.series.metrics import STOCKS, Kind
 from dashboard.common.metrics.read_time import get_metric_last_read_time_ms
 from dashboard.common.queues.verdicts import QueueVerdict, Verdicts
 

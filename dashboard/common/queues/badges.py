@@ -14,8 +14,8 @@ from functools import lru_cache
 import numpy as np
 
 from brokers.alerts.models import Alert, AlertPhase
-from brokers.series.metrics import Kind
-from brokers.text.wording import format_quantity
+from brokers.core.text.wording import format_quantity
+from brokers.metrics.series.metrics import Kind
 from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, Indices, QueueRows
 from dashboard.common.queues.recent_steps import find_recent_actions
 from dashboard.common.queues.state_names import STATE_BADGES, Badge, State

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from brokers.health.nodes import build_node_name_shortener
+from brokers.core.text import formats
+from brokers.core.text.wording import format_truncated_list
+from brokers.findings.health.nodes import build_node_name_shortener
 from brokers.rabbitmq.policy import DEFAULT, Setting, get_effective_settings
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
-from brokers.text import formats
-from brokers.text.wording import format_truncated_list
 
 _LONGEST = 400
 _MEMBERS_NAMED = 7

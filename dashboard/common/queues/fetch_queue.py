@@ -11,11 +11,11 @@ from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissio
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Queue
 from brokers.rabbitmq.vhost_policies import VhostPolicies
-from brokers.read_cache import ReadCache
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import ReadCache
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.by_broker import BrokerCache
+from brokers.core.by_broker import BrokerCache
 from brokers.registry.models import Broker
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.common.queues.arrays import BrokerQueues, Codes, QueueAttributeColumns, QueueRows, TextColumn

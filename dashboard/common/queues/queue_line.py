@@ -10,9 +10,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics.registry import Form, get_metric_definition
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.metrics import Kind
 from dashboard.common.lists.cell_cache import CellCache
 from dashboard.common.lists.columns import Column, Floats, Indices
 from dashboard.common.metrics import cell_builders

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 
-from brokers.large_tables import Unindexed, match_unindexed
+from brokers.core.large_tables import Unindexed, match_unindexed
 from dashboard.accounts.models import AuditStep
 
 # The stored definitions reflect a change within this time.

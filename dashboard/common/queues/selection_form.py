@@ -22,9 +22,9 @@ from typing import Any
 from django import forms
 from django.http import QueryDict
 
+from brokers.core.units.patterns import MAX_PATTERN_LENGTH, MAX_PATTERNS, format_pattern_list, parse_pattern_list
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.registry.selection import NameSelection
-from brokers.units.patterns import MAX_PATTERN_LENGTH, MAX_PATTERNS, format_pattern_list, parse_pattern_list
-from brokers.units.plurals import format_count_with_noun
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 

@@ -12,15 +12,15 @@ from functools import lru_cache
 
 import numpy as np
 
-from brokers.health.expectations import list_queues_with_expected_drops
-from brokers.health.message_loss import flag_overflowing_queues
-from brokers.health.problem import Code
-from brokers.health.summary import summarize_snapshot
-from brokers.health.text.consumers import describe_consumer_state
-from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.lag.exits.failure_state import FailureState
-from brokers.lag.state import ConsumerState
-from brokers.lag.uncounted import MissedTraffic
+from brokers.findings.health.expectations import list_queues_with_expected_drops
+from brokers.findings.health.message_loss import flag_overflowing_queues
+from brokers.findings.health.problem import Code
+from brokers.findings.health.summary import summarize_snapshot
+from brokers.findings.health.text.consumers import describe_consumer_state
+from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.uncounted import MissedTraffic
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.temporary_queues import is_known_as_temporary
 from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows

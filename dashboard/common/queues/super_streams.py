@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers import clock
-from brokers.health.super_streams import SuperStream, load_super_stream
+from brokers.core import clock
+from brokers.findings.health.super_streams import SuperStream, load_super_stream
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states

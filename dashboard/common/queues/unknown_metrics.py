@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from brokers.lag.uncounted import COUNTERS, MissedTraffic
+from brokers.metrics.lag.uncounted import COUNTERS, MissedTraffic
 from brokers.metrics.registry import get_metric_definition
+from brokers.metrics.series.collected import COLLECTED_METRICS
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import DOWN, QueueDetail
-from brokers.series.collected import COLLECTED_METRICS
-from brokers.series.metrics import Kind
 
 _QOS_0 = "RabbitMQ has no metrics for MQTT QoS 0 queues, which don’t store messages."
 _DOWN = "The queue is down, so RabbitMQ reports no metrics for it."

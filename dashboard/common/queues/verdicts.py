@@ -7,21 +7,21 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from brokers.by_broker import BrokerCache
-from brokers.detection.detector import Schedule
-from brokers.detection.registry import list_detectors
-from brokers.health.broker_facts import BrokerFacts
-from brokers.health.details import get_queue_traits
-from brokers.health.filling import HORIZON_S, forecast_seconds_until_full
-from brokers.health.problem import Code
-from brokers.incidents.broker_problems import is_detection_late
-from brokers.incidents.wording import describe_finding
-from brokers.lag.exits.failure_state import FailureState
-from brokers.problems.current import CurrentFindings, get_current_findings
-from brokers.problems.finding import Finding
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
+from brokers.core.by_broker import BrokerCache
+from brokers.core.severity import Severity
+from brokers.findings.current import CurrentFindings, get_current_findings
+from brokers.findings.finding import Finding
+from brokers.findings.health.broker_facts import BrokerFacts
+from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.filling import HORIZON_S, forecast_seconds_until_full
+from brokers.findings.health.problem import Code
+from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.detector import Schedule
+from brokers.problems.detection.registry import list_detectors
+from brokers.problems.incidents.broker_problems import is_detection_late
+from brokers.problems.incidents.wording import describe_finding
 from dashboard.common.queues.state_names import STATE_BADGES, Badge, State
 from dashboard.core.batch import run_query_once_per_batch
 

@@ -7,15 +7,15 @@ from collections import defaultdict
 from dataclasses import dataclass
 from functools import cached_property
 
-from brokers.health.summary import summarize_snapshot
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.findings.health.summary import summarize_snapshot
 from brokers.metrics.current_values import get_metric_column, get_metric_value
-from brokers.nul_characters import remove_nul_characters
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
 from brokers.registry.temporary_queues import is_deleted_if_unreported
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.audit_log.queries.search import NO_CHANGE

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.cell_builders import explain_missing_data
 from dashboard.common.metrics.facts import VisibleBrokerState

@@ -8,10 +8,10 @@ from enum import StrEnum
 
 import numpy as np
 
-from brokers.libraries.client_names import normalize_client_name
+from brokers.core.text import formats
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.clients import ClientConnection, ClientState
-from brokers.text import formats
-from brokers.units.plurals import format_count_with_noun
+from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from dashboard.accounts.rights import Rights
 from dashboard.common.links.connections import build_client_url, build_connection_url
 from dashboard.common.lists.columns import Indices

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.collect.state import Condition
+from brokers.polling.state import Condition
 from brokers.rabbitmq.clients import ClientConnection, ClientState
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights

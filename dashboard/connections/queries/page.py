@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from brokers.core.text import formats
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.clients import ClientConnection
 from brokers.rabbitmq.errors import BrokerError
@@ -17,7 +18,6 @@ from brokers.rabbitmq.publish_outcomes import infer_nacked_count
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.core.tiles import Tile
 
 # Each channel's details need one request, measured at 2 ms. The remaining channels are in the channel list.

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.clients import ClientConnection, summarize_connections
 from brokers.rabbitmq.management import Management

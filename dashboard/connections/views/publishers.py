@@ -9,7 +9,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.metrics.facts import list_broker_states

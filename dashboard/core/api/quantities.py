@@ -7,9 +7,9 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator
 
+from brokers.core.units.quantities import parse_decimal_quantity, parse_whole_quantity
 from brokers.rabbitmq.operations.operation import Field, FieldKind
 from brokers.rabbitmq.operations.setting_units import parse_settings
-from brokers.units.quantities import parse_decimal_quantity, parse_whole_quantity
 
 
 def accept_text(unit: str = "", *, whole: bool = True) -> BeforeValidator:

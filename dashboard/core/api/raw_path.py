@@ -11,8 +11,8 @@ from urllib.parse import quote, unquote_to_bytes
 
 from django.http import Http404, HttpRequest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.core.ids import LARGEST_ID, parse_id
 

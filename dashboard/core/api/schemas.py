@@ -13,7 +13,7 @@ from ninja import Schema
 from pydantic import AfterValidator, ConfigDict, Field, WithJsonSchema
 
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.core.ids import LARGEST_ID
 
 Item = TypeVar("Item")

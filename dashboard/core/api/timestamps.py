@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import BeforeValidator
 
-from brokers.units.times import parse_time_ms
+from brokers.core.units.times import parse_time_ms
 from dashboard.core.api.errors import ProblemError
 
 FORMATS = "RFC 3339, Unix seconds or a relative time such as `now-1h`"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from urllib.parse import parse_qsl, urlsplit
 
-from brokers.units.sizes import parse_size
+from brokers.core.units.sizes import parse_size
 
 STDOUT = "stdout"
 _DEFAULT_PORTS = {"syslog": 514, "syslog+tls": 6514, "http": 80, "https": 443}

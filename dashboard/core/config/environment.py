@@ -9,7 +9,7 @@ from pathlib import Path
 
 from django.core.exceptions import ImproperlyConfigured
 
-from brokers.units.quantities import parse_whole_quantity
+from brokers.core.units.quantities import parse_whole_quantity
 
 FILE_SUFFIX = "_FILE"
 # The last word of a setting's name is its unit. WARREN_LEAST_ROOM_MB has always been in MiB.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ctypes
 
-from brokers import clock
+from brokers.core import clock
 
 # Trimming takes a few milliseconds, and the next poll has to fault the pages in again.
 _INTERVAL_S = 5.0

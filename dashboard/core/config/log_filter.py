@@ -6,7 +6,7 @@ import logging
 import re
 import threading
 
-from brokers import clock
+from brokers.core import clock
 
 EVERY_S = 60.0
 _INVITATION_SECRET = re.compile(r"(?<=/account/invitation/)[\w-]+")

@@ -14,7 +14,7 @@ from pathlib import Path
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.core.config.data_folder import COMMAND, describe_unusable_folder
 
 

@@ -11,11 +11,11 @@ from typing import Any
 from django import forms
 from django.utils import timezone
 
-from brokers.nul_characters import remove_nul_characters
-from brokers.units.durations import format_rule_duration, parse_duration_seconds
-from brokers.units.numbers import NotANumberError
-from brokers.units.quantities import parse_quantity, parse_whole_quantity
-from brokers.units.times import parse_date
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.core.units.numbers import NotANumberError
+from brokers.core.units.quantities import parse_quantity, parse_whole_quantity
+from brokers.core.units.times import parse_date
 from dashboard.core.time_range.window import parse_url_time_ms
 
 _MINUTES_HINT = "For example, 90s, 5m or 2h. A number without a unit is minutes."

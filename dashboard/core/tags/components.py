@@ -22,7 +22,7 @@ from django.utils import timezone
 from django.utils.html import conditional_escape, escape, format_html, strip_tags
 from django.utils.safestring import SafeString
 
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.core import cell_markup, in_place
 
 register = template.Library()

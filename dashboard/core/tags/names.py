@@ -8,7 +8,7 @@ from django import template
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
-from brokers.text.formats import escape_bidi_controls
+from brokers.core.text.formats import escape_bidi_controls
 from dashboard.core.config.data_folder import COMMAND
 
 register = template.Library()

@@ -6,7 +6,7 @@ import math
 
 from django import template
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 register = template.Library()
 

@@ -1,4 +1,4 @@
-"""Filters `clock`, `time_of_day`, `full_time`, `ago` and `from_ms`, which use `brokers.text.formats`."""
+"""Filters `clock`, `time_of_day`, `full_time`, `ago` and `from_ms`, which use `brokers.core.text.formats`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from collections.abc import Callable
 from django import template
 from django.utils import timezone
 
-from brokers import clock
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.text import formats
 
 register = template.Library()
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from django import forms
 
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from dashboard.core.forms.base import Form
 from dashboard.core.time_range.period import REVERSED, Period, parse_boundary_ms
 from dashboard.core.time_range.window import LONGEST_MS, SHORTEST_MS, normalize_range

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from django.utils import timezone
 
-from brokers import clock
-from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
-from brokers.units.numbers import NotANumberError
-from brokers.units.times import parse_date
+from brokers.core import clock
+from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.core.units.numbers import NotANumberError
+from brokers.core.units.times import parse_date
 from dashboard.core.time_range.window import get_range, normalize_range, parse_url_time_ms
 
 REVERSED = "The time range ends before it starts."

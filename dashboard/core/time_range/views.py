@@ -7,7 +7,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.core.time_range.forms import TimeRangeForm
 
 

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field, replace
 
 from django.utils import timezone
 
-from brokers.clock import DAY_MS, HOUR_MS
-from brokers.units.durations import format_rule_duration, parse_duration
-from brokers.units.times import parse_time_ms
+from brokers.core.clock import DAY_MS, HOUR_MS
+from brokers.core.units.durations import format_rule_duration, parse_duration
+from brokers.core.units.times import parse_time_ms
 
 # Each range's label and length in ms (None means all history), by its name in the URL.
 RANGES: dict[str, tuple[str, int | None]] = {

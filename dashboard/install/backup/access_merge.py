@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import members
 from dashboard.accounts.models import AuditEntry, Permission, Role, User
 from dashboard.accounts.tokens import hash_token

@@ -21,7 +21,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models import Q, QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
-from brokers.collect.models import PollState
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.conversion import get_unconverted_rows
@@ -39,6 +38,7 @@ from brokers.messages.models import (
     ReplayEdit,
     Scan,
 )
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker, ObjectRevision
 from dashboard.install.backup.set_aside import SetAsideRows, build_mapping_sql
 from dashboard.install.backup.undo_merge import UndoMerge

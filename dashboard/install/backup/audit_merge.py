@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import connection
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.timeline.models import AffectedObject
 from dashboard.accounts.models import AuditEntry, AuditStep, User

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.auto_scans.collected import get_collected_queues
-from brokers.auto_scans.models import CollectedQueue
+from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.auto_scans.models import CollectedQueue
 
 
 class CollectingMerge:

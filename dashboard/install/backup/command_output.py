@@ -10,8 +10,8 @@ from types import FrameType
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.errors import ArchiveUnreadableError
-from brokers.units.plurals import format_count_with_noun
 from dashboard.core.config.keys.fingerprints import describe_keys, list_own_fingerprints
 from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.backup.archived_messages import KeptMessages

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from brokers import clock
+from brokers.core import clock
 
 # The SQLite application ID ("Wrrn"), and the version of the backup format.
 MARK = 0x5772726E

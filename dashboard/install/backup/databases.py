@@ -13,8 +13,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.loader import MigrationLoader
 from django.db.utils import ConnectionHandler
 
-from brokers import clock
-from brokers.units.plurals import pluralize
+from brokers.core import clock
+from brokers.core.units.plurals import pluralize
 from dashboard.core.config.postgresql import is_behind_connection_pooler
 from dashboard.install.backup.contents import BackupError, build_read_only_uri
 

@@ -22,7 +22,7 @@ from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import SET_NULL, Sum
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, ArchiveSettings, LedgerBatch

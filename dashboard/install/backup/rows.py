@@ -15,8 +15,8 @@ from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import BinaryField, Field, Model
 
+from brokers.core.nul_characters import replace_nul_characters
 from brokers.messages.archive.place_field import select_stored_value
-from brokers.nul_characters import replace_nul_characters
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import get_backup_app_labels
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from django.db import DEFAULT_DB_ALIAS, connection
 from django.db.models import Max, QuerySet, Sum
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.messages.models import ArchiveSegment, LedgerBatch
 from brokers.messages.replay.replay_job import build_queue_lock_key

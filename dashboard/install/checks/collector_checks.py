@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers import clock
-from brokers.collect.disk import REMEDY, get_disk_space
-from brokers.collect.state import get_broker_state
+from brokers.core import clock
+from brokers.polling.disk import REMEDY, get_disk_space
+from brokers.polling.state import get_broker_state
 from brokers.registry.models import Broker
 from dashboard.cluster.queries.collector.page import describe_collector_status
 from dashboard.common.process_checks.finding import Finding

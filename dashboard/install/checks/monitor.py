@@ -20,7 +20,7 @@ from celery import bootsteps
 from django.conf import settings
 from django.db import close_old_connections
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs import QUEUE
 from dashboard.common.process_checks import liveness, probe_results
 
@@ -74,7 +74,7 @@ def _watch_tasks_forever() -> None:
         clock.sleep(_INTERVAL_S)
         try:
             close_old_connections()
-            import_module("brokers.periodic.watchdog").check_running_tasks()
+            import_module("brokers.jobs.periodic.watchdog").check_running_tasks()
         except Exception:
             logger.exception("Can't check the running tasks.")
 
@@ -100,7 +100,7 @@ def _monitor_forever() -> None:
 def update_probes() -> str:
     """Run the checks and store the results. Return the message of the failed checks, or ""."""
     # The Celery application imports this module before Django has loaded the models.
-    from brokers.periodic import watchdog  # noqa: PLC0415 - as above
+    from brokers.jobs.periodic import watchdog  # noqa: PLC0415 - as above
     from dashboard.common.process_checks.presence import announce_processes  # noqa: PLC0415 - as above
     from dashboard.install.checks.registry import Stage, run_checks  # noqa: PLC0415 - as above
 

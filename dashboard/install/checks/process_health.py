@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from celery import current_app
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.data_folder import COMMAND

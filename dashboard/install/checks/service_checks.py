@@ -8,8 +8,8 @@ from django.conf import settings
 from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
-from brokers import clock
-from brokers.collect.models import PollState
+from brokers.core import clock
+from brokers.polling.models import PollState
 from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.data_folder import COMMAND

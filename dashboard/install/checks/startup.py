@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from django.db import connections
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.install.checks.registry import CHECKS, Check, Stage, run_checks
 from dashboard.install.supervisor.start_checks import CannotStartError
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brokers import clock
-from brokers.problems.models import SystemProblem
+from brokers.core import clock
+from brokers.findings.models import SystemProblem
 from dashboard.common.process_checks.finding import Finding
 from dashboard.integrations.cli.output import escape_for_terminal
 from dashboard.problems.system.report import summarize_status

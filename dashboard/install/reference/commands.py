@@ -13,10 +13,8 @@ from dashboard.integrations.cli.arguments import PARSERS
 
 
 def render_command_reference() -> str:
-    blocks = [
-        "`warren COMMAND --help` prints the same information. See also [Command "
-        "line](../guides/integrate/command-line.md)."
-    ]
+    guide = "[Command line](../guides/integrate/command-line.md)"
+    blocks = [f"`warren COMMAND --help` prints the same information. See also {guide}."]
     for heading, names in COMMANDS.items():
         blocks.append(f"## {heading}")
         for name, summary in names.items():

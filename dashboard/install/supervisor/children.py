@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.common.process_checks.liveness_protocol import PIPE_VARIABLE, STACKS_SIGNAL
 from dashboard.core.config.json_logs import PROCESS_VARIABLE
 from dashboard.install.supervisor.forking import ForkedProcess, InChild

@@ -12,7 +12,7 @@ from logging import ERROR
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.install.supervisor.children import ChildProcess, describe_exit
 from dashboard.install.supervisor.output import Log
 from dashboard.install.supervisor.plan import ProcessPlan, build_child_environment

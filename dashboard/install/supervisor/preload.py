@@ -12,7 +12,7 @@ import django
 from django.db import connections
 from django.urls import reverse
 
-from brokers.decoders import warm_up_msgspec_decoders
+from brokers.core.decoders import warm_up_msgspec_decoders
 from dashboard.celery import app
 
 django.setup()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.install.supervisor.portability import read_cpu_state
 
 # A child gets this many times its limit for the first report.

@@ -10,8 +10,8 @@ from typing import Any, Final, cast
 
 import msgspec
 
+from brokers.core.text_encoding import FileError, parse_json, read_json, split_lines
 from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, QuestionError, parse_access_question
-from brokers.text_encoding import FileError, parse_json, read_json, split_lines
 from dashboard.integrations.cli.access_arguments import SEVERITIES
 from dashboard.integrations.cli.output import CliError, escape_for_terminal, escape_json_for_terminal, read_file
 

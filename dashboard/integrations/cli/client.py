@@ -15,7 +15,7 @@ from urllib.parse import quote, urlsplit
 
 import requests
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_to_stderr
 
 # Seconds to connect and to wait for a response. A dry run or a comparison can read from the broker for minutes.

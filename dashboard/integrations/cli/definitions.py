@@ -10,8 +10,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import Final, Protocol
 
+from brokers.core.units.plurals import format_message_count
 from brokers.rabbitmq.definitions.sections import SECTIONS
-from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import ApiError, Client
 from dashboard.integrations.cli.output import (
     CliError,

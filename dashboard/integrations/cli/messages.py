@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
-from brokers.units.plurals import format_message_count
+from brokers.core.units.plurals import format_message_count
 from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import ApiError, Client, quote_path_segment
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr

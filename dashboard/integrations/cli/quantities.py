@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 
-from brokers.units.quantities import find_decimal_warning, parse_decimal_quantity, parse_whole_quantity
+from brokers.core.units.quantities import find_decimal_warning, parse_decimal_quantity, parse_whole_quantity
 from dashboard.integrations.cli.output import print_to_stderr
 
 _MOST = 10**9

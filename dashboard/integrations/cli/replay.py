@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
-from brokers import clock
-from brokers.units.plurals import format_message_count
+from brokers.core import clock
+from brokers.core.units.plurals import format_message_count
 from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr

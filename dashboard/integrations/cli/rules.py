@@ -10,8 +10,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import Final, NamedTuple, Protocol
 
-from brokers import clock
-from brokers.units.durations import parse_duration_seconds
+from brokers.core import clock
+from brokers.core.units.durations import parse_duration_seconds
 from dashboard.integrations.cli.client import ApiError, Client
 from dashboard.integrations.cli.conversion_report import NOT_SAVED, describe_conversions
 from dashboard.integrations.cli.output import (

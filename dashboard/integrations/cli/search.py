@@ -6,7 +6,7 @@ import re
 from argparse import Namespace
 from collections.abc import Iterator
 
-from brokers.units.plurals import format_message_count
+from brokers.core.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_table, print_to_stderr
 

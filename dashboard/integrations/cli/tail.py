@@ -9,8 +9,8 @@ from argparse import Namespace
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.tap import MAX_DURATION_S
-from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import Json, print_to_stderr
 

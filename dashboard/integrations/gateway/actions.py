@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
-from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
+from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek

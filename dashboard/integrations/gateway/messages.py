@@ -7,7 +7,7 @@ from base64 import b64encode
 from dataclasses import replace
 from typing import Any
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.files.formats import BINARY_PREFIX
 from brokers.messages.peeking import PeekedMessage, PeekReport
 from brokers.rabbitmq.amqp.fields import Field, Table

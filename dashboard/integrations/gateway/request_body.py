@@ -12,7 +12,7 @@ from django.core.files.uploadedfile import UploadedFile
 from django.http import HttpRequest
 from django.http.multipartparser import MultiPartParserError
 
-from brokers.text_encoding import FileError, decode_text, parse_json
+from brokers.core.text_encoding import FileError, decode_text, parse_json
 from dashboard.accounts.audit import ActionRefusedError
 
 _HOW_TO_UPLOAD = "Upload the definitions in the form field `file`: curl -F file=@definitions.json"

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.http import Http404, HttpRequest, HttpResponse
 
-from brokers.messages.content import MASKED_EXPORT, MASKED_HEADER
+from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http import BrokerResponse
 from brokers.rabbitmq.management import Management, build_api_url

@@ -16,9 +16,9 @@ from urllib.parse import quote, urlencode, urlsplit
 from django.core.handlers.base import BaseHandler
 from django.core.handlers.wsgi import WSGIRequest
 
+from brokers.core.text import formats
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.rights import Rights, load_rights

@@ -16,21 +16,21 @@ from django.urls import reverse
 from django.utils import timezone
 from django.utils.html import strip_tags
 
-from brokers import clock
-from brokers.incidents.problem import Problem
-from brokers.lag.exits.failure_state import FailureState
-from brokers.lag.state import ConsumerState
-from brokers.lag.time_lag import LagSource
-from brokers.lag.uncounted import MissedTraffic
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url
+from brokers.core.units.plurals import pluralize
 from brokers.messages import archiving
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.peek_planning import PeekMethod, PeekPlan, needs_policy_consent
 from brokers.messages.scan import PeekFilter
+from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.time_lag import LagSource
+from brokers.metrics.lag.uncounted import MissedTraffic
 from brokers.metrics.registry import get_metric_definition
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_queue_url
-from brokers.units.plurals import pluralize
 from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError

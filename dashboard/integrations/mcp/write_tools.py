@@ -13,6 +13,7 @@ from typing import Final
 
 from django.urls import reverse
 
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.spec import MessageSelection
@@ -20,7 +21,6 @@ from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token

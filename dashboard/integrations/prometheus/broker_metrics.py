@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from brokers.collect.state import Condition, get_broker_state, is_data_expired
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
+from brokers.metrics.series.collected import COLLECTED, COLLECTED_METRICS
+from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.state import Condition, get_broker_state, is_data_expired
 from brokers.registry.models import Broker
-from brokers.series.collected import COLLECTED, COLLECTED_METRICS
-from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
-from brokers.series.metrics import Kind
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
 
 logger = logging.getLogger(__name__)

@@ -10,8 +10,8 @@ from functools import cache
 
 from django.http import QueryDict
 
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 
 
 @dataclass(frozen=True, slots=True)

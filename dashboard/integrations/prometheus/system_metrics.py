@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from brokers.periodic.parts import run_part
-from brokers.problems.models import SystemProblem
+from brokers.findings.models import SystemProblem
+from brokers.jobs.periodic.parts import run_part
 from dashboard.problems.system.status import SystemStatus
 
 

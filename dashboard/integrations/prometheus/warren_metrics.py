@@ -10,13 +10,13 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from brokers.collect.collector_health import build_collector_health
-from brokers.collect.responses.costs import decode_costs
-from brokers.collect.state import Condition, get_broker_state
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot, Span
+from brokers.polling.collector_health import build_collector_health
+from brokers.polling.responses.costs import decode_costs
+from brokers.polling.state import Condition, get_broker_state
 from brokers.registry.models import Broker
-from brokers.series.levels import Level
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot, Span
 from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
 from dashboard.integrations.prometheus.system_metrics import SystemMetricsCollector

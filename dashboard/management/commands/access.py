@@ -8,7 +8,6 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from brokers import clock
 from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
@@ -18,12 +17,13 @@ from brokers.access.files.read import LARGEST, PermissionFile, read_permission_f
 from brokers.access.live import LiveAccess, fetch_live_access
 from brokers.access.plans.edits import Edit, EditError, parse_edits
 from brokers.access.plans.plan_storage import load_plan_preview
+from brokers.core import clock
+from brokers.core.text_encoding import FileError
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import AccessIndex, build_access_index
 from brokers.rabbitmq.permissions.question import parse_access_question
-from brokers.text_encoding import FileError
-from brokers.units.plurals import format_count_with_noun
 from dashboard.access.actions.plans import apply_plan, plan_edits, preview_message_loss
 from dashboard.access.api.plan_schemas import serialize_plan
 from dashboard.access.queries.findings import split_open_and_accepted_findings

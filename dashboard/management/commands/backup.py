@@ -11,9 +11,9 @@ from typing import Any
 from django.core.management.base import CommandError, CommandParser
 from django.db import Error, connection
 
-from brokers.periodic import backup_results
-from brokers.periodic.models import BackupResult
-from brokers.periodic.parts import describe_error
+from brokers.jobs.periodic import backup_results
+from brokers.jobs.periodic.models import BackupResult
+from brokers.jobs.periodic.parts import describe_error
 from dashboard.core.config.keys.fingerprints import describe_keys
 from dashboard.install.backup.backup_writer import write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts

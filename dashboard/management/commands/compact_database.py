@@ -6,10 +6,10 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.archive.compaction import compact_database
 from brokers.messages.archive.conversion import get_unconverted_rows
 from brokers.messages.errors import MessagesError
-from brokers.units.plurals import format_message_count
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
 

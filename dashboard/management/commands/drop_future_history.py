@@ -9,8 +9,8 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers import clock
-from brokers.collect import clock_reset
+from brokers.core import clock
+from brokers.polling import clock_reset
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.management.base import WarrenCommand

@@ -7,12 +7,12 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers import clock
+from brokers.cluster.probe.load.runs import LoadTestRun
+from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
+from brokers.cluster.probe.load.tally import LoadFigures
+from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
-from brokers.probe.load.runs import LoadTestRun
-from brokers.probe.load.settings import NUMBERS, LoadTestSettings
-from brokers.probe.load.tally import LoadFigures
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.cluster.actions import load_tests
 from dashboard.cluster.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings

@@ -8,7 +8,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import CommandError, CommandParser
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import tokens
 from dashboard.accounts.rights import load_rights
 from dashboard.management.base import WarrenCommand

@@ -12,8 +12,9 @@ from itertools import chain
 
 from django.core.management.base import CommandError
 
-from brokers.content.decoding.body import BodyForm
-from brokers.messages.content import Content, load_content_reader
+from brokers.core.text_encoding import FileError
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.export import to_peeked_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
@@ -27,7 +28,6 @@ from brokers.messages.tap.source import TapTarget
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
-from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.common.confirmations.contract import Consent
 from dashboard.integrations.cli.arguments import ALL_MESSAGES, ALLOW_POLICY_HINT

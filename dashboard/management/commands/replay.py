@@ -9,7 +9,7 @@ import msgspec
 from django.conf import settings
 from django.core.management.base import CommandError
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.replay_outcome import get_replay_result

@@ -9,7 +9,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import CommandError
 
-from brokers.units.times import parse_date, parse_time
+from brokers.core.units.times import parse_date, parse_time
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.management.base import WarrenCommand

@@ -7,7 +7,7 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people

@@ -6,13 +6,13 @@ from dataclasses import dataclass, replace
 
 from django.db.models import Count, Q, QuerySet, Sum
 
-from brokers.large_tables import match_unindexed
+from brokers.core.large_tables import match_unindexed
+from brokers.core.units.plurals import format_message_count
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
 from brokers.messages.undo.availability import UndoOffer, check_undo, has_undo_space
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission

@@ -8,25 +8,31 @@ from dataclasses import dataclass, field
 
 from django.db import transaction
 
-from brokers import clock
-from brokers.auto_scans.collected import get_collected_queues, is_collected, load_collected_counts
-from brokers.auto_scans.collecting.schedule import start_collecting
-from brokers.auto_scans.give_way import suspend_collecting
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
-from brokers.auto_scans.preview import MAX_QUEUES, QueueKey, QueuePreview, list_matching_queues, preview_queues
-from brokers.auto_scans.safety import DELIVERY_COUNT_RISK, POLICY_REMEDY, Obstacle
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError
 from brokers.messages.archive.space import count_messages_by_queue
+from brokers.messages.auto_scans.collected import get_collected_queues, is_collected, load_collected_counts
+from brokers.messages.auto_scans.collecting.schedule import start_collecting
+from brokers.messages.auto_scans.give_way import suspend_collecting
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK, POLICY_REMEDY, Obstacle
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
-from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Permission, Role
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.limit_policy import apply_limit_policy
 from dashboard.messages.actions.put_back import start_put_back
+from dashboard.messages.queries.auto_scan_preview import (
+    MAX_QUEUES,
+    QueueKey,
+    QueuePreview,
+    list_matching_queues,
+    preview_queues,
+)
 
 # Hundreds of policies take longer than a reverse proxy waits.
 SET_UP_WITHIN_S = 35.0

@@ -13,14 +13,14 @@ from typing import Any
 from django.db import IntegrityError, transaction
 from django.db.models import ProtectedError
 
-from brokers.content.decoding.values import SchemaError
-from brokers.content.masking.detectors import DETECTORS, RECOMMENDED
-from brokers.content.masking.rules import RuleError, validate_masking_rule
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
-from brokers.content.trace_links import TraceTemplateError, validate_trace_template
-from brokers.content.uploads import read_uploaded_schema
-from brokers.libraries.mapping import FIELD_PATH, FieldPaths
-from brokers.units.plurals import format_count_with_noun, pluralize
+from brokers.core.units.plurals import format_count_with_noun, pluralize
+from brokers.messages.content.decoding.values import SchemaError
+from brokers.messages.content.masking.detectors import DETECTORS, RECOMMENDED
+from brokers.messages.content.masking.rules import RuleError, validate_masking_rule
+from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
+from brokers.messages.content.trace_links import TraceTemplateError, validate_trace_template
+from brokers.messages.content.uploads import read_uploaded_schema
+from brokers.rabbitmq.libraries.mapping import FIELD_PATH, FieldPaths
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 

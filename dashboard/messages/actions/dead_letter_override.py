@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.collect.definitions.dead_letter_overrides import set_override
-from brokers.health.summary import clear_summary_cache
+from brokers.findings.health.summary import clear_summary_cache
+from brokers.polling.definitions.dead_letter_overrides import set_override
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
 
-from brokers.libraries import UnreplayableError, read_message, restore_message
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.messages.replay.claims import Address
@@ -15,6 +14,7 @@ from brokers.messages.replay.spec import Edit, MessageSelection, Spec
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.libraries import UnreplayableError, read_message, restore_message
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.auto_scans.models import AutoScanQueue, CollectedQueue
+from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
 from brokers.messages.limit_policy import LimitPolicyPlan, build_limit_policy_name, fetch_limit_policy_plan
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from brokers.content.masking.rules import MASK
+from brokers.messages.content.masking.rules import MASK
 from dashboard.messages.actions.message_edits import apply_body_edit
 
 _PLACEHOLDER: Final = re.compile(f'"{MASK} #[0-9]+"')

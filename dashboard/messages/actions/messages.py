@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages import archiving
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
@@ -30,7 +31,6 @@ from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import IO
 
+from brokers.core.text_encoding import FileError
 from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage, read_message_file
 from brokers.messages.peeking import PeekedMessage
@@ -16,7 +17,6 @@ from brokers.messages.publish_checks import check_message
 from brokers.messages.spool import Spool
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
-from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission

@@ -14,7 +14,7 @@ from typing import IO, Any, Final
 import msgspec
 from django.db import DatabaseError, transaction
 
-from brokers.disk_full import is_disk_full
+from brokers.core.disk_full import is_disk_full
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob

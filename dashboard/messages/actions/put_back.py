@@ -7,9 +7,10 @@ from contextlib import AbstractContextManager
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers.auto_scans.collected import is_collected
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
 from brokers.messages.archiving import get_archived_messages
+from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import ledger
 from brokers.messages.replay.attachment import Attachment
@@ -17,7 +18,6 @@ from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec, Target, parse_replay_spec
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.synchronous_jobs import run_job_for_request

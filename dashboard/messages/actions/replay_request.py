@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from brokers.auto_scans.give_way import suspend_auto_scans
-from brokers.content.models import MAX_HEADER_PATH
 from brokers.jobs.models import Job
 from brokers.messages.archiving import get_archived_messages
+from brokers.messages.auto_scans.give_way import suspend_auto_scans
+from brokers.messages.content.models import MAX_HEADER_PATH
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.header_edits import REQUIRED_HEADERS
 from brokers.messages.replay.scan_sample import ScanSelectionSummary

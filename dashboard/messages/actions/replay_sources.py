@@ -13,7 +13,7 @@ import msgspec
 import numpy as np
 from django.http import QueryDict
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.dry_run import forecast_replay_without_reading
 from brokers.messages.replay.dry_run_report import DryRun

@@ -12,7 +12,8 @@ from typing import Literal
 import msgspec
 from django.db import transaction
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive_notes import (
@@ -37,7 +38,6 @@ from brokers.messages.replay.replay_job import describe_target, find_conflicting
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget, require_permission
 from dashboard.accounts.models import AuditEntry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from typing import cast
 
-from brokers.content.models import SavedHeaderEdit
+from brokers.messages.content.models import SavedHeaderEdit
 from brokers.messages.replay.spec import HeaderAction
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, AuditedAction, act

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, suppress
 
 from django.db import transaction
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import LIVE
 from brokers.jobs.services import BusyError, JobEndedError, cancel_job
 from brokers.messages.models import FailureGroup, GroupEvent, Scan

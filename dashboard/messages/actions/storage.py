@@ -10,8 +10,10 @@ from typing import Any, Final
 
 from django.db.models import Count, F, Max, QuerySet
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs.models import ACTIVE, Job
+from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.expiry import (
     RESTORE_GRACE_DAYS,
@@ -23,9 +25,7 @@ from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import EXPIRY, ArchivedMessage, Place
 from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.periodic.parts import record_failure
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import Actor, act, get_startup_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import AuditEntry

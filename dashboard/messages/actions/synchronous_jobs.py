@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 from django.db import DatabaseError
 
-from brokers import clock
-from brokers.disk_full import is_disk_full
+from brokers.core import clock
+from brokers.core.disk_full import is_disk_full
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.jobs.worker import run_job_now
 from brokers.messages.replay.attachment import Attachment

@@ -10,9 +10,11 @@ from typing import Final
 
 from django.db import connections
 
-from brokers import clock
-from brokers.leases import Lease
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.core import clock
+from brokers.core.leases import Lease
+from brokers.core.text.formats import format_duration
+from brokers.core.units.plurals import format_message_count
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.errors import TapError
 from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.buffer import TapBuffer
@@ -24,8 +26,6 @@ from brokers.messages.tap.source import TapSource, TapTarget
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from brokers.text.formats import format_duration
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import RefusedError, require_permission
 from dashboard.accounts.rights import Permission, Rights

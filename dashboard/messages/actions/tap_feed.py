@@ -11,10 +11,10 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from brokers import clock
-from brokers.content.decoding.body import BodyForm
-from brokers.content.decoding.selection import BodyHints
-from brokers.messages.content import Content, ContentReader
+from brokers.core import clock
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.selection import BodyHints
+from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.scans.extract import extract_index_entry
 from brokers.messages.scans.query import match_entries
 from brokers.messages.tap.buffer import TappedMessage

@@ -12,9 +12,8 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.alerts.document_fields import Exclude, Include
-from brokers.auto_scans.models import AutoScanRule
-from brokers.auto_scans.preview import MAX_QUEUES, QueueKey, Verdict
-from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
+from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
@@ -23,6 +22,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.messages.actions import auto_scans as acting
+from dashboard.messages.queries.auto_scan_preview import MAX_QUEUES, QueueKey, Verdict
 from dashboard.messages.queries.auto_scans import list_covered_queues
 
 router = Router(tags=["dead letters"])

@@ -12,10 +12,10 @@ from django.shortcuts import get_object_or_404
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.content.masking.detectors import DETECTORS
-from brokers.content.models import BodySchema, DecodingRule, MaskingRule
-from brokers.content.settings import load_trace_url_template
-from brokers.content.trace_links import MAX_TEMPLATE_LENGTH
+from brokers.messages.content.masking.detectors import DETECTORS
+from brokers.messages.content.models import BodySchema, DecodingRule, MaskingRule
+from brokers.messages.content.settings import load_trace_url_template
+from brokers.messages.content.trace_links import MAX_TEMPLATE_LENGTH
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, text_from_json
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role

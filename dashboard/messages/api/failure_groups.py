@@ -14,9 +14,9 @@ from django.http import Http404, HttpRequest, HttpResponse, StreamingHttpRespons
 from ninja import Query, Router, Status
 from pydantic import Field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.archiving import get_archived_messages
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.scans.export import ScanExport

@@ -9,8 +9,8 @@ import msgspec
 from ninja import Schema
 from pydantic import Field
 
-from brokers.content.decoding.body import BodyForm
-from brokers.messages.content import Content, ContentReader
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.export import to_peeked_message
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek_descriptions import describe_peek

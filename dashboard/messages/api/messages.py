@@ -12,7 +12,7 @@ from ninja import Query, Router
 
 from brokers.messages import archiving
 from brokers.messages.archive_storage import iter_loaded_messages
-from brokers.messages.content import load_content_reader, validate_message_is_unmasked
+from brokers.messages.content.reading import load_content_reader, validate_message_is_unmasked
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.publish import PublishOutcome as Told
 from brokers.messages.publish import PublishStatus

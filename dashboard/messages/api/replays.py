@@ -13,6 +13,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.http.response import HttpResponseBase
 from ninja import Query, Router, Status
 
+from brokers.core.units.quantities import find_decimal_warning
 from brokers.jobs.services import JobError
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection
@@ -20,7 +21,6 @@ from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.registry.models import Broker
-from brokers.units.quantities import find_decimal_warning
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access

@@ -7,12 +7,12 @@ from typing import Annotated, Any
 import msgspec
 from django import forms
 
-from brokers.auto_scans.models import FollowMode
-from brokers.auto_scans.preview import MAX_QUEUES, QueueKey
-from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
+from brokers.messages.auto_scans.models import FollowMode
+from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
 from dashboard.common.queues.selection_form import PatternList, SelectionForm
 from dashboard.core.forms.fields import Checkbox, Choice, Name
+from dashboard.messages.queries.auto_scan_preview import MAX_QUEUES, QueueKey
 
 _Name = Annotated[str, msgspec.Meta(max_length=255, pattern=r"^[^\x00]+$")]
 _Queues = Annotated[list[tuple[_Name, _Name]], msgspec.Meta(max_length=MAX_QUEUES)]

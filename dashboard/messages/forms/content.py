@@ -9,10 +9,10 @@ from typing import Any
 from django import forms
 from django.core.files.uploadedfile import UploadedFile
 
-from brokers.content.masking.detectors import DETECTORS
-from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
-from brokers.content.trace_links import EXAMPLE_TEMPLATE, MAX_TEMPLATE_LENGTH
-from brokers.content.uploads import MAX_UPLOAD_BYTES
+from brokers.messages.content.masking.detectors import DETECTORS
+from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
+from brokers.messages.content.trace_links import EXAMPLE_TEMPLATE, MAX_TEMPLATE_LENGTH
+from brokers.messages.content.uploads import MAX_UPLOAD_BYTES
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Choice, Text
 from dashboard.messages.actions.reveal import MAX_REASON

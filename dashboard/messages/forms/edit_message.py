@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from brokers.content.decoding.body import BodyForm
-from brokers.messages.content import MASK, Content
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.reading import MASK, Content
 from brokers.messages.replay.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties

@@ -11,14 +11,14 @@ from typing import Any, Final
 from django import forms
 from django.utils import timezone
 
+from brokers.core.text_encoding import FileError, parse_json
+from brokers.core.units.quantities import parse_whole_quantity
+from brokers.core.units.times import parse_time_ms
 from brokers.messages.publish_checks import PublishRules, check_properties
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.text_encoding import FileError, parse_json
-from brokers.units.quantities import parse_whole_quantity
-from brokers.units.times import parse_time_ms
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Checkbox, Name, Text
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters

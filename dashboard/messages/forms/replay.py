@@ -10,8 +10,8 @@ from typing import Final
 from django import forms
 from django.http import QueryDict
 
+from brokers.core.nul_characters import remove_nul_characters
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, HeaderAction, MessageSelection
-from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.forms.base import Form

@@ -11,10 +11,10 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.by_broker import BrokerCache
-from brokers.clock import DAY_MS
+from brokers.core.by_broker import BrokerCache
+from brokers.core.clock import DAY_MS
 from brokers.metrics.collected import read_metrics_with_collected
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.common.queues.arrays import Floats
 
 STEP_MS = 900_000

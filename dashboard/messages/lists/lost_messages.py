@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import msgspec
 import numpy as np
 
-from brokers.by_broker import BrokerCache
-from brokers.health.text.dead_letter_routes import ANY_KEY, describe_routing_problem
+from brokers.core.by_broker import BrokerCache
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_queue_url
+from brokers.findings.health.text.dead_letter_routes import ANY_KEY, describe_routing_problem
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.registry.details import QueueDetail
-from brokers.text import formats
-from brokers.text.queue_links import build_queue_url
 from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
 
 # The number of groups shown, largest first.

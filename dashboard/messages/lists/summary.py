@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from brokers.text import formats
-from brokers.text.queue_links import build_dead_letters_url
-from brokers.text.wording import format_quantity
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.core.text.wording import format_quantity
 from dashboard.common.queues.arrays import Flags, Floats, QueueRows
 from dashboard.core.cells import Cell, Cells
 

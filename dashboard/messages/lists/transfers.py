@@ -7,10 +7,10 @@ from typing import Final
 
 from django.db.models import Q
 
-from brokers import clock
-from brokers.auto_scans.collected import get_collected_queues
+from brokers.core import clock
+from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.jobs.models import Job, JobState
-from brokers.large_tables import Unindexed, match_unindexed
+from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.replay.spec import REPLAY
 from dashboard.common.metrics.facts import VisibleBrokerState
 

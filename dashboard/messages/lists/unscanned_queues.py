@@ -9,7 +9,8 @@ from enum import StrEnum
 from typing import Final
 from urllib.parse import urlencode
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.archive.space import count_messages_by_queue
 from brokers.messages.models import ArchivedMessage, Place, Scan
@@ -17,8 +18,7 @@ from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.store import count_remaining_messages
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_dead_letters_url, build_place_query
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.common.queues.queue_line import QueueRowData

@@ -9,9 +9,9 @@ from urllib.parse import urlencode
 from django.db.models import Count, Min, Sum
 from django.urls import reverse
 
+from brokers.core.text import formats
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.message_view import parse_header_timestamp
 

@@ -8,11 +8,11 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from brokers.auto_scans.collected import get_collected_queues, load_collected_counts
-from brokers.auto_scans.status import AutoScanStatus, describe_covered_queue
+from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.messages.auto_scans.collected import get_collected_queues, load_collected_counts
+from brokers.messages.auto_scans.status import AutoScanStatus, describe_covered_queue
 from brokers.messages.scans.store import get_usable_scans
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_dead_letters_url
 
 
 class CoveredQueue(NamedTuple):

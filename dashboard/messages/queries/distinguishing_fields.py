@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final
 
-from brokers.messages.content import Content
+from brokers.messages.content.reading import Content
 
 _SHOWN_FIELDS: Final = 3
 _COMPARED_FIELDS: Final = 50

@@ -10,9 +10,9 @@ from typing import Final
 from django.db.models import Exists, OuterRef
 from django.urls import reverse
 
+from brokers.core.text import formats
+from brokers.core.text.queue_links import get_failure_group_url
 from brokers.messages.models import FailureGroup, GroupEvent
-from brokers.text import formats
-from brokers.text.queue_links import get_failure_group_url
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 from dashboard.messages.queries.scan_status import datetime_from_ms
 

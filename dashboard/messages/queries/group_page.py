@@ -13,7 +13,9 @@ import numpy as np
 from django.db.models import Q
 from django.http import Http404
 
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.core.text import formats
+from brokers.core.units.plurals import format_message_count
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.groups import VERSION
 from brokers.messages.groups.details import FailureDetails
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
@@ -30,9 +32,7 @@ from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
 from brokers.messages.scans.successors import list_successors, match_group_keys
 from brokers.registry.models import Broker
-from brokers.text import formats
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.group_history import HistoryEntry, load_failure_group_events

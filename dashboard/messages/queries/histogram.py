@@ -12,7 +12,7 @@ import numpy as np
 from django.utils import dateformat, timezone
 from numpy.typing import NDArray
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 _MINUTE, _HOUR, _DAY = 60, 3600, 86_400
 _STEPS: Final = {

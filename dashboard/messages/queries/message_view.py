@@ -13,10 +13,11 @@ import msgspec
 from django.utils.html import escape
 from django.utils.safestring import SafeString
 
-from brokers.content.decoding.body import Body, BodyForm
-from brokers.content.trace_links import build_trace_url
+from brokers.core.text import formats
 from brokers.messages.bodies import escape_control_characters, format_body
-from brokers.messages.content import MASK, Content
+from brokers.messages.content.decoding.body import Body, BodyForm
+from brokers.messages.content.reading import MASK, Content
+from brokers.messages.content.trace_links import build_trace_url
 from brokers.messages.death_history import restore_death_header
 from brokers.messages.failure_time import read_failure_time
 from brokers.rabbitmq.amqp.fields import CodecError, Table
@@ -24,7 +25,6 @@ from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from brokers.rabbitmq.deaths import Origin, parse_deaths
-from brokers.text import formats
 
 # The number of body characters shown. The download has the full body.
 MOST_SHOWN: Final = 16_384

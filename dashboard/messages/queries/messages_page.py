@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.messages.content import Content, load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.scan import PeekFilter, Scan
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from django.db.models import Q
 
+from brokers.core.large_tables import match_unindexed
 from brokers.jobs.models import Job
-from brokers.large_tables import match_unindexed
 from brokers.messages.models import Scan
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult, get_replay_result

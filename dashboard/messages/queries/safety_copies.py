@@ -11,7 +11,7 @@ from django.urls import reverse
 
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_storage import iter_loaded_messages
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.safety_copies import get_safety_copies
 from brokers.registry.models import Broker

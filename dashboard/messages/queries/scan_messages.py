@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
-from brokers.auto_scans.collected import is_collected
-from brokers.messages.content import Content, ContentReader
+from brokers.core.text import formats
+from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.dead_lettered_again import read_replay_id
@@ -15,9 +16,8 @@ from brokers.messages.scans.index import Rows, ScanIndex
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import StoredMessage
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text import formats
 from dashboard.accounts.guards import describe_missing_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.queues.arrays import decode_queue_detail

@@ -6,8 +6,8 @@ import datetime as dt
 from dataclasses import dataclass
 from typing import Final
 
-from brokers import clock
-from brokers.clock import HOUR_MS
+from brokers.core import clock
+from brokers.core.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.models import Scan

@@ -11,9 +11,10 @@ from typing import Final
 
 import numpy as np
 
+from brokers.core.text.queue_links import get_failure_group_url
 from brokers.jobs.models import Job
 from brokers.messages.bodies import format_body
-from brokers.messages.content import Content, load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.groups.grouping import build_failure_group
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.replay_outcome import get_replay_result
@@ -28,7 +29,6 @@ from brokers.messages.scans.stories import Matches, Step, Stories
 from brokers.messages.scans.values import load_row_fields, split_words
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
-from brokers.text.queue_links import get_failure_group_url
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import get_scan_messages_url, get_scan_url
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import Final, Literal
 
-from brokers.text.formats import escape_bidi_controls
+from brokers.core.text.formats import escape_bidi_controls
 
 Kind = Literal["text", "head", "app", "library"]
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.formats import format_per_second
 from brokers.messages.tap.source import TapTarget
 from brokers.metrics.current_values import get_metric_value
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.text.formats import format_per_second
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 
 
 def describe_reported_rate(broker_id: int, target: TapTarget) -> str:

@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import Final
 
-from brokers import clock
-from brokers.auto_scans.collected import get_collected_queues
+from brokers.core import clock
+from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.models import Scan
 from brokers.messages.scans.archive import Archive, list_archives, update_archive_scan
 from brokers.messages.scans.job import ScanOutdatedError, refresh_scan

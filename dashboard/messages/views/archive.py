@@ -12,17 +12,17 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.space import load_settings
 from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.archive_storage import get_messages_with_content
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.messages.undo.availability import UndoOffer
-from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights

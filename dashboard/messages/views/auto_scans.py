@@ -16,20 +16,20 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers.auto_scans.models import AutoScanRule, FollowMode
-from brokers.auto_scans.preview import QueueKey, QueuePreview
-from brokers.auto_scans.status import find_collecting_rule
+from brokers.core.units.patterns import escape_glob
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.archive.space import load_settings
+from brokers.messages.auto_scans.models import AutoScanRule, FollowMode
+from brokers.messages.auto_scans.status import find_collecting_rule
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
-from brokers.units.patterns import escape_glob
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.common.queues.selection_form import build_selection_values
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import auto_scans as acting
 from dashboard.messages.forms.auto_scans import AutoScanRuleForm
+from dashboard.messages.queries.auto_scan_preview import QueueKey, QueuePreview
 from dashboard.messages.queries.auto_scans import list_covered_queues
 
 

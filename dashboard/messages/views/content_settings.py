@@ -14,12 +14,12 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
-from brokers.content.settings import load_trace_url_template
-from brokers.libraries.mapping import FieldPaths
-from brokers.messages.content import load_content_reader
+from brokers.core.units.plurals import pluralize
+from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.settings import load_trace_url_template
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.units.plurals import pluralize
+from brokers.rabbitmq.libraries.mapping import FieldPaths
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.core.forms.base import Form

@@ -11,22 +11,22 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
 from brokers.messages.archive.contents import read_content
-from brokers.messages.content import Content, load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.route_lookup import count_by_source_queue
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.undo.availability import check_undo
-from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.text import formats
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights

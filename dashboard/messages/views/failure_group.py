@@ -15,11 +15,11 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url, get_failure_group_url
 from brokers.messages.models import FailureGroup
 from brokers.messages.scans.store import retry_if_rescanned
 from brokers.teams.ownership import load_owners
-from brokers.text.queue_links import build_queue_url, get_failure_group_url
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights

@@ -11,10 +11,10 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.limit_policy import LimitPolicyPlan
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation

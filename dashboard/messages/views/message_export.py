@@ -10,10 +10,10 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.messages.content import load_content_reader
+from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.store import ScanUnavailableError
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights

@@ -15,11 +15,11 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_list_url, build_queue_url
 from brokers.messages.publish import PublishOutcome
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_queue_list_url, build_queue_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights

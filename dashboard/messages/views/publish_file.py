@@ -17,12 +17,12 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
+from brokers.core.large_tables import match_unindexed
+from brokers.core.text_encoding import FileError
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import LIVE, Job, JobState
-from brokers.large_tables import match_unindexed
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publish import PublishStatus
-from brokers.text_encoding import FileError
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission

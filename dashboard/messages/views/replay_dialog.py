@@ -14,14 +14,14 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url
+from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_dead_letters_url, build_queue_url
-from brokers.text.wording import format_quantity
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights

@@ -13,10 +13,10 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST
 
+from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.services import JobError
-from brokers.messages.content import MASK
+from brokers.messages.content.reading import MASK
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError

@@ -10,7 +10,7 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import JobState
 from brokers.jobs.services import JobError
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

@@ -13,7 +13,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.safety_copies import get_queue_copies
 from dashboard.accounts.audit import get_request_actor

@@ -16,11 +16,17 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import HttpResponseClientRefresh
 
-from brokers import clock
-from brokers.auto_scans.collected import is_collected
+from brokers.core import clock
+from brokers.core.text.queue_links import (
+    build_dead_letters_url,
+    build_place_query,
+    build_queue_url,
+    get_failure_group_url,
+)
 from brokers.messages import archiving
 from brokers.messages.archive_notes import count_restored_messages
-from brokers.messages.content import load_content_reader
+from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scans.index import load_summary
@@ -31,7 +37,6 @@ from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
 from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_dead_letters_url, build_place_query, build_queue_url, get_failure_group_url
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights

@@ -7,9 +7,9 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 from django.urls import reverse
 
+from brokers.core.text.formats import format_size
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.archive.space import Space
-from brokers.text.formats import format_size
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import get_request_actor
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page

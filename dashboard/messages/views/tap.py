@@ -10,7 +10,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.audit import ActionRefusedError

@@ -10,10 +10,10 @@ from typing import Any, Final
 import msgspec
 from django.template.loader import render_to_string
 
-from brokers import clock
-from brokers.messages.content import Content
+from brokers.core import clock
+from brokers.core.text.formats import escape_bidi_controls
+from brokers.messages.content.reading import Content
 from brokers.messages.tap.buffer import TappedMessage, TokenBucket
-from brokers.text.formats import escape_bidi_controls
 from dashboard.messages.actions.tap import TapSession
 from dashboard.messages.actions.tap_feed import TapFeed, serialize_message
 from dashboard.messages.queries.message_view import MessageEvent, build_message_view

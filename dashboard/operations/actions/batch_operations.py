@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from django.db import transaction
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.operation import Operation, Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.undo_log import has_undo
 from dashboard.common import failures

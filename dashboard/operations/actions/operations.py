@@ -7,13 +7,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from brokers.core.text.names import warn_about_hidden_characters
+from brokers.core.units.plurals import format_message_count
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.calls import Change, OperationCalls, validate_operation_input
 from brokers.rabbitmq.operations.operation import Operation, Record, RequiredPermission, Step, describe_changed_object
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
-from brokers.text.names import warn_about_hidden_characters
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget
 from dashboard.accounts.models import AuditStep

@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db import transaction
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.calls import Change

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.running_job import RunningJob
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.operation import Step
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.models import AuditStep
 from dashboard.operations.actions.steps import StepRunner
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.http import Http404
 
+from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import JobFailedError, RunningJob
@@ -30,7 +31,6 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.timeline.compare import describe_difference
 from brokers.timeline.state import POLICY_KINDS
-from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps

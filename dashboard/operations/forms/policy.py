@@ -12,11 +12,11 @@ from typing import Any
 import msgspec
 from django import forms
 
+from brokers.core.units.counts import parse_count
+from brokers.core.units.numbers import format_number
 from brokers.rabbitmq.operations.arguments import ARGUMENTS
 from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
 from brokers.rabbitmq.structs import Policy
-from brokers.units.counts import parse_count
-from brokers.units.numbers import format_number
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Name, OpenChoice, WholeNumber
 from dashboard.operations.queries.policies.rows import APPLIES_TO

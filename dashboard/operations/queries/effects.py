@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from brokers import clock
-from brokers.auto_scans.collected import load_collected_counts
+from brokers.core import clock
+from brokers.core.units.plurals import format_count_with_noun
+from brokers.messages.auto_scans.collected import load_collected_counts
 from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
 from brokers.rabbitmq.vhost_policies import is_limit_policy
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
 
 _NAMED: Final = 4
 _DROPS_LATER: Final = frozenset({"max-length", "max-length-bytes", "max-age", "message-ttl", "expires"})

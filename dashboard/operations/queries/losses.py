@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
 
+from brokers.core.units.plurals import pluralize
 from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
-from brokers.units.plurals import pluralize
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
 from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter

@@ -8,10 +8,10 @@ from urllib.parse import parse_qs, urlsplit
 
 from django.urls import reverse
 
+from brokers.core.text.queue_links import build_exchange_url, build_queue_url
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_exchange_url, build_queue_url
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
-from brokers import clock
-from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
+from brokers.core import clock
+from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError

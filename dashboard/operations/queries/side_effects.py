@@ -9,11 +9,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.operations.calls import OperationCalls, validate_operation_input
 from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.lookups import get_binding_identity
 from brokers.rabbitmq.operations.operation import Record, Step
-from brokers.units.plurals import format_count_with_noun
 from dashboard.operations.queries.effects import format_name_list
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 
 # Browsers get slow with longer datalists. Any other name can still be typed.
 _LIMIT: Final = 1000

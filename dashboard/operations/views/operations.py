@@ -14,7 +14,7 @@ from django.urls.resolvers import URLPattern
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.operation import Field, InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS

@@ -13,7 +13,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS

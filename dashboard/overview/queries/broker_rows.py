@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from brokers.collect.state import Condition
-from brokers.incidents.problem import Problem
-from brokers.severity import Severity
-from brokers.text import formats
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.polling.state import Condition
+from brokers.problems.incidents.problem import Problem
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells

@@ -10,7 +10,7 @@ import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.grid import (

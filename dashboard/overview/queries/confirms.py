@@ -5,8 +5,8 @@ from __future__ import annotations
 import glob
 from collections.abc import Sequence
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.plots.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
 from dashboard.charts.queries.series import ChartTarget

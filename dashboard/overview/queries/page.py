@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 import numpy as np
 from django.utils import timezone
 
-from brokers import clock
-from brokers.series.metrics import Kind
+from brokers.core import clock
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.common.metrics.facts import VisibleBrokerState

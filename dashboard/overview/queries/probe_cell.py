@@ -6,8 +6,8 @@ import math
 
 from django.urls import reverse
 
-from brokers.probe.last_round import get_latest_probe_results
-from brokers.text.wording import format_milliseconds
+from brokers.cluster.probe.last_round import get_latest_probe_results
+from brokers.core.text.wording import format_milliseconds
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell
 

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.by_broker import BrokerCache
-from brokers.health.details import get_queue_traits
+from brokers.core.by_broker import BrokerCache
+from brokers.findings.health.details import get_queue_traits
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.slots import KnownObject
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 CHARTED = 3

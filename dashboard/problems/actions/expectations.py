@@ -8,15 +8,15 @@ from typing import Literal
 
 from django.db import transaction
 
-from brokers import clock
-from brokers.detection.expectations.storage import replace_expectation
-from brokers.health.models import Expectation, NewestOnly
-from brokers.health.problem import Code
-from brokers.incidents.problem import Problem
-from brokers.problems.current import get_current_findings, invalidate_current_findings
-from brokers.problems.expectations import Origin, build_expectation, can_recur
-from brokers.problems.finding import Finding
-from brokers.problems.levels import format_level
+from brokers.core import clock
+from brokers.findings.current import get_current_findings, invalidate_current_findings
+from brokers.findings.expectations import Origin, build_expectation, can_recur
+from brokers.findings.finding import Finding
+from brokers.findings.health.models import Expectation, NewestOnly
+from brokers.findings.health.problem import Code
+from brokers.findings.levels import format_level
+from brokers.problems.detection.expectations.storage import replace_expectation
+from brokers.problems.incidents.problem import Problem
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile
 from brokers.teams.storage import update_queue_profile

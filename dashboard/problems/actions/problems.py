@@ -7,24 +7,24 @@ from contextlib import AbstractContextManager
 
 from django.db import models, transaction
 
-from brokers import clock
 from brokers.alerts import silences
 from brokers.alerts.models import Silence
-from brokers.incidents.acknowledgments import (
+from brokers.core import clock
+from brokers.core.severity import RANKS
+from brokers.core.units.patterns import escape_glob
+from brokers.findings.current import invalidate_current_findings
+from brokers.findings.events import close_acknowledged_events
+from brokers.findings.models import AcknowledgmentScope, Occurrence, Source
+from brokers.problems.incidents.acknowledgments import (
     Acknowledgment,
     remove_acknowledgment,
     stop_covering_other_symptoms,
     store_acknowledgment,
 )
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.incidents.tracking import build_problem_record
-from brokers.problems.current import invalidate_current_findings
-from brokers.problems.events import close_acknowledged_events
-from brokers.problems.models import AcknowledgmentScope, Occurrence, Source
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.incidents.tracking import build_problem_record
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import BATCH
-from brokers.severity import RANKS
-from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 from dashboard.problems.queries.open_problems import clear_problem_count_cache, list_open_problems

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers import clock
-from brokers.problems.models import SystemProblem
+from brokers.core import clock
+from brokers.findings.models import SystemProblem
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
 from dashboard.problems.queries.system_problems import SystemProblemRow

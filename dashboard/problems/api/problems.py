@@ -9,11 +9,11 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers import clock
 from brokers.alerts.silences import SilenceError
-from brokers.incidents.problem import Incident, Problem, ProblemStatus
-from brokers.problems.models import Source
-from brokers.severity import Severity
+from brokers.core import clock
+from brokers.core.severity import Severity
+from brokers.findings.models import Source
+from brokers.problems.incidents.problem import Incident, Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId

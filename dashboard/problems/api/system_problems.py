@@ -9,8 +9,8 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.incidents.problem import ProblemStatus
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.problems.incidents.problem import ProblemStatus
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.api.schemas import Acknowledgement

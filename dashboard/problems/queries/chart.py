@@ -14,16 +14,16 @@ from brokers.alerts.current_values import get_metric_name_to_display
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import has_boolean_metric
-from brokers.clock import HOUR_MS, MINUTE_MS
-from brokers.incidents.problem import Problem
+from brokers.core.clock import HOUR_MS, MINUTE_MS
+from brokers.core.text import formats
+from brokers.findings.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import get_metric_definition
-from brokers.problems.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST
+from brokers.metrics.series.collected import COLLECTED, SUBSTITUTES
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
 from brokers.registry.models import BrokerObject
-from brokers.series.collected import COLLECTED, SUBSTITUTES
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.text import formats
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.explore_url import build_explore_url

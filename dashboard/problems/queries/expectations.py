@@ -10,21 +10,21 @@ from django.db.models import Count, QuerySet
 from django.http import Http404
 from django.urls import reverse
 
-from brokers.health.expectations import load_expectations
-from brokers.health.models import Expectation
-from brokers.health.problem import Code
-from brokers.health.text.work import WORK_LABELS
-from brokers.incidents.problem import Problem
-from brokers.libraries.work_patterns import WorkPattern
-from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import Origin, describe_author, find_redundant_questions
-from brokers.problems.faults import FINDING_PREFIX
-from brokers.problems.finding import Finding
-from brokers.problems.levels import WAITING, format_level
+from brokers.core.severity import Severity
+from brokers.findings.current import get_current_findings
+from brokers.findings.expectations import Origin, describe_author, find_redundant_questions
+from brokers.findings.faults import FINDING_PREFIX
+from brokers.findings.finding import Finding
+from brokers.findings.health.expectations import load_expectations
+from brokers.findings.health.models import Expectation
+from brokers.findings.health.problem import Code
+from brokers.findings.health.text.work import WORK_LABELS
+from brokers.findings.levels import WAITING, format_level
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from brokers import clock
 from brokers.alerts.apps import EVALUATION, RULE_PART
-from brokers.detection.detector import Schedule
-from brokers.detection.registry import get_detectors
-from brokers.health.steps import Step
-from brokers.periodic.models import FAILURE_EXPIRES_MS, TaskStatus
+from brokers.core import clock
+from brokers.findings.health.steps import Step
+from brokers.jobs.periodic.models import FAILURE_EXPIRES_MS, TaskStatus
+from brokers.problems.detection.detector import Schedule
+from brokers.problems.detection.registry import get_detectors
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 

@@ -9,20 +9,20 @@ from functools import cache
 from django.db.models import Exists, OuterRef, Q
 
 from brokers.alerts.failure_text import format_exception
-from brokers.auto_scans.collected import get_collected_queues
-from brokers.health.details import decode_object_detail
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.incidents.queue_incidents import is_failing_work
-from brokers.libraries.catalog import derive_work_queue_name
+from brokers.core.text.queue_links import get_failure_group_url
+from brokers.findings.faults import parse_failure_group_id
+from brokers.findings.health.details import decode_object_detail
+from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.models import Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
-from brokers.problems.faults import parse_failure_group_id
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.incidents.queue_incidents import is_failing_work
+from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import get_failure_group_url
 from dashboard.accounts.rights import Permission, Rights
 
 # Messages fail for a while before the failures become a problem.

@@ -7,10 +7,10 @@ from dataclasses import dataclass, fields
 from functools import lru_cache
 from typing import Any
 
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.incidents.queue_incidents import sort_symptoms
-from brokers.problems.models import Source
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.models import Source
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.incidents.queue_incidents import sort_symptoms
 from dashboard.core.cells import hash_static_content
 
 MY_TEAMS, NO_OWNER = "mine", "none"

@@ -10,12 +10,12 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.incidents.queue_incidents import is_loss
-from brokers.severity import RANKS, Severity
+from brokers.core.severity import RANKS, Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_truncated_list
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.incidents.queue_incidents import is_loss
 from brokers.teams.models import Team
-from brokers.text import formats
-from brokers.text.wording import format_truncated_list
 from dashboard.accounts.rights import Rights
 from dashboard.problems.queries.filters import (
     collapse_incidents,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from brokers.health.details import get_queue_traits
-from brokers.incidents.problem import Problem
-from brokers.incidents.queue_incidents import is_aftermath
+from brokers.core.text import formats
+from brokers.findings.health.details import get_queue_traits
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
+from brokers.problems.incidents.queue_incidents import is_aftermath
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text import formats
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.queries.row import ProblemRow
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from django.urls import reverse
 
-from brokers.health.outcomes import get_queue_outcomes
-from brokers.health.problem import Code
-from brokers.incidents.queue_incidents import is_failing_work
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.findings.health.outcomes import get_queue_outcomes
+from brokers.findings.health.problem import Code
 from brokers.messages.scans.selection import Selection
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.text import formats
-from brokers.text.queue_links import build_dead_letters_url
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.problems.incidents.queue_incidents import is_failing_work
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.scan_messages import get_allowed_actions
 from dashboard.messages.queries.selected import get_scan_url

@@ -9,16 +9,16 @@ from django.db.models import Q
 
 from brokers.alerts.causes import ALARM
 from brokers.alerts.models import Channel, Hold, Notification, Recipient
-from brokers.health.problem import Code
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.large_tables import Unindexed, match_unindexed
-from brokers.notifications.audience import Audience
-from brokers.notifications.evidence import iter_evidence
-from brokers.problems.faults import STOPPED_SUFFIX
-from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.core.large_tables import Unindexed, match_unindexed
+from brokers.core.text import formats
+from brokers.core.text.wording import join_as_english_list
+from brokers.findings.faults import STOPPED_SUFFIX
+from brokers.findings.health.problem import Code
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.notifications.audience import Audience
+from brokers.problems.notifications.evidence import iter_evidence
 from brokers.teams.ownership import load_owners
-from brokers.text import formats
-from brokers.text.wording import join_as_english_list
 
 _REASONS: dict[str, str] = {
     Hold.SILENCED: "the problem was silenced",

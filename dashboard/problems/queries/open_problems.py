@@ -14,22 +14,27 @@ from itertools import islice
 
 from django.db.models import F
 
-from brokers import clock
-from brokers.by_broker import BrokerCache
-from brokers.collect.state import Condition
-from brokers.health.problem import Code
-from brokers.incidents.broker_problems import ESSENTIAL_PARTS, ProblemLoader, assign_owners, get_problem_sort_key
-from brokers.incidents.problem import Problem, ProblemStatus, StoredProblem
-from brokers.incidents.sources import (
+from brokers.core import clock
+from brokers.core.by_broker import BrokerCache
+from brokers.core.large_tables import match_unindexed
+from brokers.core.severity import RANKS, Severity
+from brokers.findings.expectations import find_redundant_questions
+from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
+from brokers.findings.health.problem import Code
+from brokers.findings.models import Occurrence
+from brokers.polling.state import Condition
+from brokers.problems.incidents.broker_problems import (
+    ESSENTIAL_PARTS,
+    ProblemLoader,
+    assign_owners,
+    get_problem_sort_key,
+)
+from brokers.problems.incidents.problem import Problem, ProblemStatus, StoredProblem
+from brokers.problems.incidents.sources import (
     ProblemSelection,
     iter_stored_problems,
 )
-from brokers.large_tables import match_unindexed
-from brokers.problems.expectations import find_redundant_questions
-from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
-from brokers.problems.models import Occurrence
 from brokers.registry.models import Broker
-from brokers.severity import RANKS, Severity
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states

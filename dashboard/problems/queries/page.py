@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from django.core.paginator import Page, Paginator
 
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.severity import RANKS
+from brokers.core.severity import RANKS
+from brokers.core.text import formats
+from brokers.problems.incidents.problem import Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
-from brokers.text import formats
 from dashboard.accounts.rights import Rights
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.problems.queries.filters import (

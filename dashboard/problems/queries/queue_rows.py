@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
 
-from brokers.incidents.problem import Problem
-from brokers.problems.current import get_current_findings
+from brokers.findings.current import get_current_findings
+from brokers.problems.incidents.problem import Problem
 from dashboard.accounts.rights import Rights
 from dashboard.core.batch import run_query_once_per_batch
 from dashboard.problems.queries.filters import split_by_queue_incident

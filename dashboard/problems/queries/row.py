@@ -6,12 +6,12 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 
 from brokers.alerts.models import AlertPhase, Silence
-from brokers.incidents.acknowledgments import Acknowledgment
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.problems.events import ACKNOWLEDGED_BY
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.findings.events import ACKNOWLEDGED_BY
+from brokers.problems.incidents.acknowledgments import Acknowledgment
+from brokers.problems.incidents.problem import Problem, ProblemStatus
 from brokers.teams.models import Team
-from brokers.text import formats
 from dashboard.problems.queries.failures import Failure
 from dashboard.problems.queries.groups import ProblemGroup
 

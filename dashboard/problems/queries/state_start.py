@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.by_broker import BrokerCache
-from brokers.clock import DAY_MS
-from brokers.lag.state import ConsumerState
+from brokers.core.by_broker import BrokerCache
+from brokers.core.clock import DAY_MS
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 
 # The history is searched this far back, in steps of a minute. An older state is shown as "since before".
 SPAN_MS = DAY_MS

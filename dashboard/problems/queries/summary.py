@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from brokers.collect.state import Condition
-from brokers.detection.after_poll import DETECTION_PART
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.severity import Severity
-from brokers.text import formats
-from brokers.text.wording import format_quantity
-from brokers.units.plurals import pluralize
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.core.units.plurals import pluralize
+from brokers.polling.state import Condition
+from brokers.problems.detection.after_poll import DETECTION_PART
+from brokers.problems.incidents.problem import Problem, ProblemStatus
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell
 from dashboard.problems.queries.filters import collapse_incidents

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from django.db.models import QuerySet
 
-from brokers.incidents.problem import ProblemStatus
-from brokers.problems.models import SystemProblem
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.models import SystemProblem
+from brokers.problems.incidents.problem import ProblemStatus
 from dashboard.accounts.rights import Rights, Role
 from dashboard.problems.queries.filters import Filters
 

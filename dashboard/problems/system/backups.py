@@ -8,12 +8,12 @@ from dataclasses import dataclass
 
 from django.db.models import Max, Sum
 
-from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.core.text import formats
+from brokers.jobs.periodic.backup_results import WARREN_DATA
+from brokers.jobs.periodic.models import BackupResult
 from brokers.messages.models import ArchiveSegment
-from brokers.periodic.backup_results import WARREN_DATA
-from brokers.periodic.models import BackupResult
 from brokers.registry.models import Broker
-from brokers.text import formats
 from brokers.topology.models import DefinitionsCopy
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.problems.system.fault import Fault, format_names

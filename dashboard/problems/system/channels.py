@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers.alerts.models import Channel, Notification
-from brokers.clock import DAY_MS, MINUTE_MS
-from brokers.large_tables import Unindexed, match_unindexed
-from brokers.problems.models import SYSTEM_GROUP_PREFIX
-from brokers.text import formats
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.core.large_tables import Unindexed, match_unindexed
+from brokers.core.text import formats
+from brokers.findings.models import SYSTEM_GROUP_PREFIX
 from dashboard.problems.system.fault import Fault
 
 # A channel that fails for this long is a problem.

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from brokers.alerts.models import Channel, Notification, Recipient
-from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
-from brokers.collect.disk import ON_SERVER, REMEDY, get_disk_space
-from brokers.collect.models import PollState
-from brokers.health.problem import Code
-from brokers.periodic.models import DiskSample
-from brokers.problems.faults import ProblemIdentity
-from brokers.problems.models import SystemProblem
+from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.core.text import formats
+from brokers.findings.faults import ProblemIdentity
+from brokers.findings.health.problem import Code
+from brokers.findings.models import SystemProblem
+from brokers.jobs.periodic.models import DiskSample
+from brokers.polling.disk import ON_SERVER, REMEDY, get_disk_space
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.problems.system.fault import Fault
 
 SAMPLE_MS = 10 * MINUTE_MS

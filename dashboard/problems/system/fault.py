@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 _MOST_NAMES = 3
 

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from brokers.alerts.message import AlertedObject, Message
 from brokers.alerts.models import Notification
 from brokers.alerts.public_url import build_notification_link
-from brokers.notifications.messages import MOST_LINES, truncate_lines
-from brokers.problems.models import SystemProblem
+from brokers.core.text import formats
+from brokers.findings.models import SystemProblem
+from brokers.problems.notifications.messages import MOST_LINES, truncate_lines
 from brokers.rabbitmq.errors import truncate_as_single_line
-from brokers.text import formats
 from dashboard.problems.system.channels import get_undelivered_notifications
 
 # Receivers match a resolution by `AlertedObject.alert`. Brokers' problems count down from -1.

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from django.conf import settings
 
 from brokers.alerts.models import Channel
-from brokers.periodic.models import FAILURE_EXPIRES_MS
-from brokers.text import formats
-from brokers.text.wording import format_quantity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.jobs.periodic.models import FAILURE_EXPIRES_MS
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.problems.system.backups import RECENT_DAYS, BackupHealth

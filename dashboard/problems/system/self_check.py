@@ -7,12 +7,12 @@ from functools import partial
 
 from django.db import transaction
 
-from brokers import clock
-from brokers.clock import DAY_MS, MINUTE_MS
-from brokers.periodic.backup_results import WARREN_DATA
-from brokers.periodic.models import BackupResult
-from brokers.periodic.parts import run_part
-from brokers.problems.models import SystemProblem
+from brokers.core import clock
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.findings.models import SystemProblem
+from brokers.jobs.periodic.backup_results import WARREN_DATA
+from brokers.jobs.periodic.models import BackupResult
+from brokers.jobs.periodic.parts import run_part
 from brokers.registry.models import Broker
 from dashboard.problems.system.backups import iter_backup_faults
 from dashboard.problems.system.channels import iter_channel_faults

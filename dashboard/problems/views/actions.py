@@ -13,13 +13,13 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST
 
-from brokers import clock
-from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.incidents.queue_incidents import is_loss
-from brokers.severity import RANKS, Severity
+from brokers.core import clock
+from brokers.core.severity import RANKS, Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.incidents.queue_incidents import is_loss
 from brokers.teams.ownership import get_user_team_ids
-from brokers.text import formats
-from brokers.text.wording import format_quantity
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights

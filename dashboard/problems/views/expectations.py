@@ -14,18 +14,18 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
-from brokers.incidents.problem import Problem
-from brokers.incidents.wording import describe_finding
-from brokers.nul_characters import replace_nul_characters
-from brokers.problems.expectations import can_be_declared
-from brokers.problems.finding import Finding
-from brokers.problems.levels import format_level
+from brokers.core import clock
+from brokers.core.nul_characters import replace_nul_characters
+from brokers.core.text.queue_links import build_queue_url
+from brokers.findings.expectations import can_be_declared
+from brokers.findings.finding import Finding
+from brokers.findings.levels import format_level
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.problems.incidents.problem import Problem
+from brokers.problems.incidents.wording import describe_finding
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.expected import OUTAGES
 from brokers.teams.models import QueueProfile
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -8,10 +8,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.series.metrics import Kind
+from brokers.core.text.queue_links import build_queue_url
+from brokers.core.text.wording import format_truncated_list
+from brokers.metrics.series.metrics import Kind
 from brokers.teams.document import NO_TEAM
-from brokers.text.queue_links import build_queue_url
-from brokers.text.wording import format_truncated_list
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import build_polling_summary, load_poll_state
 from dashboard.common.lists.columns import Floats, Indices, Tag

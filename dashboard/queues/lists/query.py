@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from brokers.core.units.patterns import parse_pattern_list
 from brokers.registry.selection import NameSelection
 from brokers.teams.document import NO_TEAM
-from brokers.units.patterns import parse_pattern_list
 from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
 from dashboard.common.queues.state_names import State
 

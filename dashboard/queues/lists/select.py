@@ -8,7 +8,7 @@ import numpy as np
 import re2
 from numpy.typing import NDArray
 
-from brokers import clock
+from brokers.core import clock
 from brokers.teams.document import NO_TEAM
 from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.text import formats
-from brokers.text.wording import format_quantity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
 from dashboard.common.lists.selection import Selection
 from dashboard.common.queues.arrays import QueueRows
 from dashboard.queues.lists.query import QueuesQuery

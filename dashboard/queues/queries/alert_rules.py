@@ -8,7 +8,7 @@ from brokers.alerts.models import Rule
 from brokers.alerts.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.effective_threshold import describe_effective_threshold
 from brokers.alerts.text.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.common.queues.visible_queue import VisibleQueue

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 from django.urls import reverse
 
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.plots.figures import ChartDefinition, Trace, get_queue_chart_definitions, list_metrics_in_charts
 from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points, read_chart_points_for_live_update

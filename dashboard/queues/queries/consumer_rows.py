@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from brokers.core.text import formats
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.structs import Consumer
 from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
-from brokers.text import formats
 from dashboard.common.queues.definition import format_arguments
 
 

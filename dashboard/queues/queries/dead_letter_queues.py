@@ -7,8 +7,8 @@ from dataclasses import dataclass
 import msgspec
 import numpy as np
 
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.policy import get_effective_value
-from brokers.series.metrics import Kind
 from dashboard.common.queues.arrays import decode_queue_detail, get_queue_attribute_columns
 from dashboard.common.queues.visible_queue import VisibleQueue
 

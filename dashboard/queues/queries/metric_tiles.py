@@ -8,10 +8,10 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from brokers.clock import HOUR_MS
-from brokers.series.read import Series
-from brokers.text import formats
-from brokers.text.wording import describe_redelivery_percentage, format_quantity
+from brokers.core.clock import HOUR_MS
+from brokers.core.text import formats
+from brokers.core.text.wording import describe_redelivery_percentage, format_quantity
+from brokers.metrics.series.read import Series
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.core.cells import Cell, Cells

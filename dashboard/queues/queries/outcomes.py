@@ -6,11 +6,11 @@ import math
 
 from msgspec.structs import replace
 
-from brokers.health.outcomes import Outcomes, get_queue_outcomes
-from brokers.health.queue_capacity import get_length_limit
-from brokers.health.text.failures import describe_dead_letter_destination, format_names, format_period
-from brokers.problems.current import get_current_findings
-from brokers.problems.faults import LOSS_CODES
+from brokers.findings.current import get_current_findings
+from brokers.findings.faults import LOSS_CODES
+from brokers.findings.health.outcomes import Outcomes, get_queue_outcomes
+from brokers.findings.health.queue_capacity import get_length_limit
+from brokers.findings.health.text.failures import describe_dead_letter_destination, format_names, format_period
 from brokers.rabbitmq.dead_letter_routes import Reason
 from dashboard.common.metrics.cell_builders import build_count_cell
 from dashboard.common.queues.visible_queue import VisibleQueue

@@ -9,13 +9,13 @@ from functools import partial
 
 import numpy as np
 
-from brokers.health.queue_capacity import find_reached_length_limit
-from brokers.health.text.overflow import describe_full_queue
-from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.core.text import formats
+from brokers.findings.health.queue_capacity import find_reached_length_limit
+from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.metrics.collected import get_value_with_collected
-from brokers.series.collected import COLLECTED_TOTAL, include_collected
-from brokers.series.metrics import Kind
-from brokers.text import formats
+from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.charts.queries.series import ChartTarget, read_chart_series

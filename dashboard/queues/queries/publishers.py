@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from brokers.core.text import formats
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.topology.queries.clients import get_vhost_clients
 

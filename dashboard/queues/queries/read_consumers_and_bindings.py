@@ -15,21 +15,21 @@ from functools import partial
 from typing import TypeVar
 from urllib.parse import urlencode
 
-from brokers import clock
-from brokers.health.analysis import is_reported_as_stuck
-from brokers.health.text.work import get_queue_work
-from brokers.lag.state import ConsumerState
-from brokers.problems.current import get_current_findings
+from brokers.core import clock
+from brokers.core.severity import Severity
+from brokers.findings.current import get_current_findings
+from brokers.findings.health.analysis import is_reported_as_stuck
+from brokers.findings.health.text.work import get_queue_work
+from brokers.metrics.lag.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.streams import StreamPublisher
 from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue
-from brokers.read_cache import ReadCache
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.severity import Severity
+from brokers.registry.read_cache import ReadCache
 from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.connections.queries.handles import hash_connection_name

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cache
 
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_queue_url
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
 

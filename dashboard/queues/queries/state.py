@@ -13,13 +13,13 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.lag.state import ConsumerState
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.read import Series
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
-from brokers.series.read import Series
-from brokers.text import formats
-from brokers.text.wording import format_quantity
 from dashboard.common.queues.state_names import STATE_BADGES, State
 from dashboard.common.queues.states import explain_consumer_state
 from dashboard.common.queues.verdicts import FOUND_STATES

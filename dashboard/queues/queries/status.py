@@ -7,11 +7,11 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from brokers.health.problem import Code
-from brokers.incidents.problem import ProblemStatus
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.findings.health.problem import Code
 from brokers.messages.unacked import HOW_TO_FREE
-from brokers.text import formats
-from brokers.text.wording import format_quantity
+from brokers.problems.incidents.problem import ProblemStatus
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.badges import (
     BadgeInputs,

@@ -12,11 +12,11 @@ from itertools import groupby
 
 import msgspec
 
-from brokers.collect.responses.streams import StreamReader, StreamReaderSummary
-from brokers.health.streams import ReaderLag, ReaderStatus, list_reader_lags, load_stream_summary
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
-from brokers.text import formats
+from brokers.core.text import formats
+from brokers.findings.health.streams import ReaderLag, ReaderStatus, list_reader_lags, load_stream_summary
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.responses.streams import StreamReader, StreamReaderSummary
 
 READERS_SHOWN = 200
 

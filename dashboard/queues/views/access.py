@@ -8,7 +8,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.access.queries.csv_export import build_object_access_table
 from dashboard.access.queries.existence import check_whether_object_exists
 from dashboard.access.queries.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object

@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 from django.http import HttpRequest
 from django.utils import timezone
 
-from brokers import clock
-from brokers.health.text.work import describe_work, get_queue_work
+from brokers.core import clock
+from brokers.findings.health.text.work import describe_work, get_queue_work
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.operation_permissions import list_allowed_operations

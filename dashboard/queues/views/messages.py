@@ -17,19 +17,19 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
 from brokers.messages import archiving
-from brokers.messages.content import load_content_reader
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.streams import parse_stream_offset
-from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights

@@ -10,11 +10,11 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_list_url, build_queue_url
 from brokers.rabbitmq.operations.arguments import TYPES
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.text.queue_links import build_queue_list_url, build_queue_url
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights

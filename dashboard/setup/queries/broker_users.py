@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from django.urls import reverse
 
+from brokers.core.text import formats
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.setup.models import BrokerTest
 from dashboard.setup.queries.check import Button, Check
 

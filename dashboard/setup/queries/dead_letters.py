@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from django.urls import reverse
 
-from brokers.auto_scans.collected import get_collected_queues
+from brokers.core.text.wording import format_quantity
+from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.selection import is_dead_letter_detail
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.text.wording import format_quantity
 from dashboard.setup.queries.check import Button, Check
 
 

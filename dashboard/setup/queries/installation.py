@@ -8,11 +8,11 @@ import sys
 from django.conf import settings
 from django.urls import reverse
 
-from brokers import clock
-from brokers.clock import DAY_MS, MINUTE_MS
-from brokers.periodic.backup_results import WARREN_DATA
-from brokers.periodic.models import BackupResult, HeartbeatPing, TaskStatus
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.core.text import formats
+from brokers.jobs.periodic.backup_results import WARREN_DATA
+from brokers.jobs.periodic.models import BackupResult, HeartbeatPing, TaskStatus
 from dashboard import schedule
 from dashboard.core.config.data_folder import BASE_DIR, COMMAND, INSTALLED
 from dashboard.problems.system.backups import RECENT_DAYS

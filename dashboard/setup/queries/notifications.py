@@ -7,9 +7,9 @@ from django.urls import reverse
 
 from brokers.alerts.models import Channel
 from brokers.alerts.public_url import build_notification_link
+from brokers.core.text import formats
 from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
-from brokers.text import formats
 from dashboard.problems.system.channels import list_enabled_channels
 from dashboard.setup.queries.check import Button, Check
 

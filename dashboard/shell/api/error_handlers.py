@@ -7,9 +7,9 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import NinjaAPI
 from ninja.errors import HttpError, ValidationError
 
+from brokers.core.text.field_errors import describe_pydantic_error
 from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.services import InvalidBrokerError
-from brokers.text.field_errors import describe_pydantic_error
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.api.errors import ProblemError, build_error_response
 

@@ -11,10 +11,10 @@ from django.db import connection
 from django.db.models import Model
 
 from brokers.alerts.models import Change
-from brokers.collect.models import BrokerEvent, PollState
 from brokers.jobs.models import LIVE, Job
+from brokers.metrics.series.models import Snapshot
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.models import Broker, ObjectRevision
-from brokers.series.models import Snapshot
 from dashboard.accounts.models import RightsEpoch
 from dashboard.dashboards.models import Dashboard
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta
 
-from brokers.text.field_errors import describe_msgspec_error
+from brokers.core.text.field_errors import describe_msgspec_error
 from dashboard.core.ids import LARGEST_ID
 
 # A subscription with a long regular expression and a column list is about 2 kB.

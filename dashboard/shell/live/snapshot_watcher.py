@@ -19,8 +19,8 @@ from weakref import WeakKeyDictionary
 
 from django.db import Error as DatabaseError
 
-from brokers import by_broker, clock
-from brokers.collect.state import build_poll_status_inputs, determine_broker_state
+from brokers.core import by_broker, clock
+from brokers.polling.state import build_poll_status_inputs, determine_broker_state
 from brokers.registry.models import Broker
 from dashboard.shell.live import change_queries
 from dashboard.shell.live.change_queries import PollProgress

@@ -20,8 +20,8 @@ import msgspec
 from django.db.models import Max
 from django.utils import timezone
 
-from brokers import clock
 from brokers.alerts.models import Change
+from brokers.core import clock
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.live import build_live_update_for_alerts
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url

@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 from django.utils import timezone
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.rights import Rights
 from dashboard.core.batch import Batch, CachedSlowQuery
 from dashboard.core.cells import View

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from django.urls import reverse
 
-from brokers.health.details import decode_object_detail
+from brokers.findings.health.details import decode_object_detail
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from heapq import nsmallest
 from typing import NamedTuple
 
-from brokers.text.formats import format_display_name
-from brokers.text.queue_links import build_queue_list_url
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.queue_links import build_queue_list_url
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.core.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.text.formats import format_display_name
-from brokers.text.queue_links import build_exchange_url, build_queue_url
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.queue_links import build_exchange_url, build_queue_url
 from dashboard.accounts.models import Pin
 from dashboard.core.config.base_path import BASE_PATH
 

@@ -10,8 +10,8 @@ from django.template import Context, Template
 from django.urls import path
 from django.views.decorators.http import require_safe
 
-from brokers import clock
-from brokers.text import formats
+from brokers.core import clock
+from brokers.core.text import formats
 from dashboard.core.cells import Cell, Cells
 from dashboard.core.sparkline import render_sparkline
 

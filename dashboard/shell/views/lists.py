@@ -14,7 +14,7 @@ from django.utils import timezone
 from django.utils.cache import patch_vary_headers
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, get_request_rights

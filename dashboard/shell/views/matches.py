@@ -8,9 +8,9 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
+from brokers.core.units.patterns import MAX_PATTERN_LENGTH, escape_glob
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.pattern_check import ANY_KIND
-from brokers.series.metrics import Kind
-from brokers.units.patterns import MAX_PATTERN_LENGTH, escape_glob
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.queues.selection_form import SelectionForm, summarize_matches
 from dashboard.common.queues.visible_patterns import build_pattern_check

@@ -8,7 +8,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.scope import Scope, parse_scope_from_url
 from dashboard.core.ids import parse_id

@@ -9,7 +9,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.teams.document import (
     NO_TEAM,

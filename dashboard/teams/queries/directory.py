@@ -13,7 +13,7 @@ from functools import cached_property
 import numpy as np
 from django.http import Http404
 
-from brokers import clock
+from brokers.core import clock
 from brokers.teams.document import PatternDocument, list_team_patterns
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import Team

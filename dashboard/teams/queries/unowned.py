@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, is_own_queue
 from brokers.registry.models import Broker

@@ -13,12 +13,12 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url
+from brokers.core.units.plurals import pluralize
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
-from brokers.text.queue_links import build_queue_url
-from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -12,11 +12,11 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.alerts.models import Channel
+from brokers.core.text import formats
 from brokers.teams.document import TeamDocument
 from brokers.teams.models import Team
 from brokers.teams.pattern_warnings import list_pattern_warnings
 from brokers.teams.teams_file import dump_teams
-from brokers.text import formats
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.accounts.rights import get_request_rights

@@ -5,7 +5,7 @@ from __future__ import annotations
 import unicodedata
 from dataclasses import dataclass
 
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from brokers.timeline.annotations.models import LONGEST, Annotation
 
 # A note's time must be between the year 2000 and one year from now.

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers import clock
+from brokers.core import clock
 from brokers.timeline.annotations.models import LONGEST, Annotation
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 from urllib.parse import quote, unquote
 
-from brokers import clock
-from brokers.nul_characters import replace_nul_characters
-from brokers.text.formats import format_display_name
+from brokers.core import clock
+from brokers.core.nul_characters import replace_nul_characters
+from brokers.core.text.formats import format_display_name
 from brokers.timeline.annotations.models import LONGEST, Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Rights

@@ -11,8 +11,8 @@ from typing import Final
 from django.db.models import Count, Exists, OuterRef, Q
 from django.urls import reverse
 
+from brokers.core.large_tables import match_unindexed
 from brokers.jobs.models import Job
-from brokers.large_tables import match_unindexed
 from brokers.messages.replay.replay_outcome import get_replay_result
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.rabbitmq.operations.table import OPERATIONS

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from brokers.text.queue_links import build_exchange_url, build_queue_url
+from brokers.core.text.queue_links import build_exchange_url, build_queue_url
 
 # By action, or by the action's area.
 _APPEARANCE: Final = {

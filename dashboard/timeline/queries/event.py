@@ -9,7 +9,7 @@ from typing import NamedTuple
 from django.db.models import TextChoices
 from django.utils import timezone
 
-from brokers.text import formats
+from brokers.core.text import formats
 
 
 class Category(TextChoices):

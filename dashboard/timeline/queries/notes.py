@@ -10,7 +10,7 @@ from typing import Final
 from django.db.models import Q
 from django.urls import reverse
 
-from brokers.large_tables import iter_in_pages
+from brokers.core.large_tables import iter_in_pages
 from brokers.timeline.annotations.models import Annotation
 from dashboard.timeline.annotations.visible_notes import can_change_notes
 from dashboard.timeline.queries.event import Category, Event, Position

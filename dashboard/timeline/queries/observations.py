@@ -13,9 +13,9 @@ from django.urls import reverse
 from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange
 from brokers.access.records import Change, RecordKind
-from brokers.collect.models import BrokerEvent
-from brokers.collect.snapshot.events import EventKind
-from brokers.large_tables import Unindexed, iter_in_pages, match_unindexed
+from brokers.core.large_tables import Unindexed, iter_in_pages, match_unindexed
+from brokers.polling.models import BrokerEvent
+from brokers.polling.snapshot.events import EventKind
 from brokers.timeline.models import AffectedObject, ObservedChange
 from dashboard.accounts.rights import Role
 from dashboard.common.permission_changes import describe_change

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from django.db.models import Q, Value
 
-from brokers.collect.models import BrokerEvent
-from brokers.large_tables import match_unindexed
-from brokers.libraries.generated_names import get_family, is_fully_generated
-from brokers.nul_characters import remove_nul_characters
+from brokers.core.large_tables import match_unindexed
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.polling.models import BrokerEvent
+from brokers.rabbitmq.libraries.generated_names import get_family, is_fully_generated
 from brokers.timeline.models import TemporaryQueueSummary
 from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import EventSelection

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.core.clock import DAY_MS, HOUR_MS
 from dashboard.accounts.rights import Rights
 from dashboard.timeline.queries.actions import read_audit_log_events
 from dashboard.timeline.queries.alerts import read_alert_events

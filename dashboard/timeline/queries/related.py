@@ -10,8 +10,8 @@ from django.db.models import Q
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
-from brokers.incidents.problem import Problem
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
 from brokers.timeline import compare
 from brokers.timeline.models import AffectedObject
 from brokers.timeline.state import POLICY_KINDS

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 from django.db.models import Q, QuerySet
 
-from brokers.large_tables import Unindexed, match_unindexed
-from brokers.nul_characters import remove_nul_characters
+from brokers.core.large_tables import Unindexed, match_unindexed
+from brokers.core.nul_characters import remove_nul_characters
 from brokers.rabbitmq import policy
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail, VhostDetail

@@ -15,8 +15,8 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers import clock
-from brokers.text.wording import format_day_name
+from brokers.core import clock
+from brokers.core.text.wording import format_day_name
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import RefusedError, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights

@@ -9,12 +9,12 @@ from dataclasses import dataclass
 import msgspec
 import numpy as np
 
+from brokers.core.text.queue_links import build_exchange_url
+from brokers.findings.current import get_current_findings
 from brokers.metrics.current_values import get_metric_column
-from brokers.problems.current import get_current_findings
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_exchange_url
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, Tag
 from dashboard.common.lists.listing import BrokerRowData, Listing, Row, build_broker_column

@@ -11,7 +11,8 @@ from urllib.parse import urlencode
 import numpy as np
 from django.urls import reverse
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.hosting import describe_how_to_enable_plugins
 from brokers.rabbitmq.links import Link, LinkKind, LinkState, build_federation_links, build_shovel_links
@@ -19,7 +20,6 @@ from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from brokers.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell

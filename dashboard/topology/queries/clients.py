@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers import clock
+from brokers.access.usage.publishers import resolve_unknown_exchanges
+from brokers.core import clock
 from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
 from brokers.topology.clients import Client, fetch_clients
-from brokers.usage.publishers import resolve_unknown_exchanges
 from dashboard.common.on_demand import FIRST_PAINT_S, FetchResult, OnDemandReader, compute_cache_ttl_seconds
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import NamedTuple
 
-from brokers.text import formats
+from brokers.core.text import formats
 from brokers.topology.graph import Edge, Graph, Kind, Node, Way
 from brokers.topology.layout import Layout, Position, lay_out_graph
 

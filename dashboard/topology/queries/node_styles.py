@@ -9,17 +9,17 @@ from urllib.parse import urlencode
 import numpy as np
 from django.urls import reverse
 
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
+from brokers.core.text.wording import format_quantity
+from brokers.core.units.plurals import pluralize
 from brokers.metrics.current_values import get_metric_column
+from brokers.metrics.series.metrics import Kind as Series
 from brokers.rabbitmq.routing import DEFAULT_EXCHANGE
-from brokers.series.metrics import Kind as Series
-from brokers.text import formats
-from brokers.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
-from brokers.text.wording import format_quantity
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.graph import Kind, Node
 from brokers.topology.reading import Topology
-from brokers.units.plurals import pluralize
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.queues.badges import list_row_badges

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from brokers.core.text import formats
+from brokers.core.text.wording import join_names
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.header_bindings import get_arguments_to_match, must_match_all_headers
 from brokers.rabbitmq.routing import Destination
-from brokers.text import formats
-from brokers.text.wording import join_names
 from brokers.topology.journey import DeadLetterStep, End
 
 _DEFAULT = "the default exchange"

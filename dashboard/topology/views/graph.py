@@ -10,11 +10,11 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
-from brokers.collect.definitions.dead_letter_overrides import load_vhost_overrides
+from brokers.core import clock
+from brokers.core.text import formats
+from brokers.polling.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.text import formats
 from brokers.topology.graph import Kind, Way, get_cached_graph
 from brokers.topology.mermaid import render_mermaid
 from brokers.topology.reading import FRESH_S, Topology, get_possibly_stale_topology, get_recent_topology

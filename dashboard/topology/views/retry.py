@@ -11,16 +11,16 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url
+from brokers.core.units.durations import parse_duration_list
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.text.queue_links import build_queue_url
 from brokers.topology.graph import Node
 from brokers.topology.layout import Layout, Position
 from brokers.topology.reading import fetch_topology, get_recent_topology
 from brokers.topology.retry import RetryPlan, plan_retry
 from brokers.topology.retry_policies import RetryRefusedError
-from brokers.units.durations import parse_duration_list
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation

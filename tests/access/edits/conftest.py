@@ -12,11 +12,11 @@ import pika
 import pytest
 import requests
 
-from brokers import by_broker
 from brokers.access.models import Plan
 from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import parse_edits
 from brokers.access.plans.plan_storage import create_access_plan
+from brokers.core import by_broker
 from brokers.registry.models import Broker
 from tests.messages.replays.conftest import worker
 from tests.support.brokers import TestBroker

@@ -16,10 +16,10 @@ from brokers.access.plans.edits import EditError, parse_edits
 from brokers.access.plans.goal import compute_target_state
 from brokers.access.records import Key, RecordKind, UserWithLimits, VhostWithMetadata, build_records
 from brokers.access.state import AccessState
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 VHOSTS = ("a", "b", "c")

@@ -8,7 +8,7 @@ import pytest
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.definitions import fetch_users_and_permissions
 from brokers.access.plans.plan_storage import load_plan_preview
-from brokers.usage.store import ActivityKey
+from brokers.access.usage.store import ActivityKey
 from tests.access.edits.conftest import BrokerSandbox
 from tests.access.usage.conftest import connect_as, observe
 from tests.access.usage.test_findings import findings_of

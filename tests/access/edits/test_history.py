@@ -7,8 +7,8 @@ import pytest
 from brokers.access import change_detection, history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change, Key, RecordKind
+from brokers.metrics.series.signals import definitions_read
 from brokers.registry.services import BrokerInput, add_broker
-from brokers.series.signals import definitions_read
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client

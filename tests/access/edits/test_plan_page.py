@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from dashboard.access.queries.edits.plan import format_plan_title
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client

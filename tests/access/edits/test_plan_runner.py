@@ -17,7 +17,7 @@ from brokers.access.plans.plan_runner import PlanError, StalePlanError
 from brokers.access.plans.rollback import create_undo_plan
 from brokers.access.plans.steps import compute_plan_steps
 from brokers.access.records import Key, RecordKind, Records
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from dashboard.accounts.models import Role

@@ -6,7 +6,7 @@ import pytest
 
 from brokers.access import tasks
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanState, PlanStep
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.celery import app
 from tests.support.builders import make_broker

@@ -16,10 +16,10 @@ from django.utils import timezone
 from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
+from brokers.core.severity import Severity
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.models import Broker
-from brokers.severity import Severity
 from dashboard.access.actions import accepted_risks
 from dashboard.access.queries import permission_cache
 from dashboard.accounts.audit import get_command_line_actor

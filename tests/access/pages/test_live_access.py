@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from brokers import clock
 from brokers.access.history import record_access_changes
 from brokers.access.models import Plan
 from brokers.access.plans.connection_check import check_connections
 from brokers.access.records import Key, RecordKind
+from brokers.core import clock
 from dashboard.accounts.models import Role
 from tests.access.pages.conftest import definitions
 from tests.support.builders import make_user

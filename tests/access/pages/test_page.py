@@ -9,7 +9,7 @@ import pytest
 from django.test import Client
 
 from brokers.access.models import AccessChange
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.access.queries import permission_cache
 from dashboard.accounts.rights import Role

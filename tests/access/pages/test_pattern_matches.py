@@ -8,7 +8,7 @@ from html import unescape
 import pytest
 from django.utils.html import strip_tags
 
-from brokers.usage.store import ActivityKey
+from brokers.access.usage.store import ActivityKey
 from tests.access.pages.conftest import definitions
 from tests.access.usage.conftest import observe
 from tests.support.pages import read_html

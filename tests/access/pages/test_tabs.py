@@ -8,7 +8,7 @@ from django.test import Client
 
 from brokers.access.models import AccessChange
 from brokers.access.plans.edits import OPERATIONS
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.access.queries.visible_permissions import PermissionsUnavailableError
 from dashboard.accounts.rights import Role

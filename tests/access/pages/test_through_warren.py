@@ -10,7 +10,7 @@ import io
 import pytest
 from django.test import Client
 
-from brokers import clock
+from brokers.core import clock
 from brokers.rabbitmq.permissions.question import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Permission, Role, User

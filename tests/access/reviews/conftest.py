@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from brokers.clock import DAY_MS, now_ms
-from brokers.usage import coverage, store
-from brokers.usage.models import UsageState
-from brokers.usage.operations import AMQP_091, UsageSource
+from brokers.access.usage import coverage, store
+from brokers.access.usage.models import UsageState
+from brokers.access.usage.operations import AMQP_091, UsageSource
+from brokers.core.clock import DAY_MS, now_ms
 from tests.access.edits.conftest import BrokerSandbox, any_place
 
 __all__ = ["any_place"]

@@ -16,9 +16,9 @@ from tests.support.browser import sign_in_page
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 # The real listener is tested in test_real_clients.py. This stores what it would have recorded in 90 days.
 STORE_USAGE = """
-from brokers.clock import now_ms
-from brokers.usage import coverage, store
-from brokers.usage.models import CoveredPeriod, UsageState
+from brokers.core.clock import now_ms
+from brokers.access.usage import coverage, store
+from brokers.access.usage.models import CoveredPeriod, UsageState
 UsageState.objects.get_or_create(broker_id=1)
 for source in ("events", "channels"):
     period = dict(from_ms=now_ms() - 90 * 86_400_000, to_ms=now_ms() + 600_000)
@@ -32,7 +32,7 @@ for user, operation, kind, name in {uses!r}:
 store.save_batch(1, batch)
 """
 FORGET_COVERAGE = """
-from brokers.usage.models import CoveredPeriod
+from brokers.access.usage.models import CoveredPeriod
 CoveredPeriod.objects.filter(source__in=("events", "channels")).delete()
 """
 

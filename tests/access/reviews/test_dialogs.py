@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.clock import DAY_MS, now_ms
-from brokers.reviews.models import Entry
-from brokers.reviews.reading import fetch_permissions_and_usage
-from brokers.usage.models import CoveredPeriod
+from brokers.access.reviews.models import Entry
+from brokers.access.reviews.reading import fetch_permissions_and_usage
+from brokers.access.usage.models import CoveredPeriod
+from brokers.core.clock import DAY_MS, now_ms
 from dashboard.accounts.models import Role
 from dashboard.core.tags.names import wrap_pattern
 from tests.access.reviews.test_workflow import Reviewer

@@ -11,16 +11,16 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from brokers.clock import now_ms
-from brokers.detection.detectors.narrowing import find_access_problems
+from brokers.access.reviews import decisions, lifecycle
+from brokers.access.reviews.lifecycle import NewReview
+from brokers.access.reviews.models import Decision
+from brokers.access.suggestions.vhost_objects import read_vhost_objects
+from brokers.access.usage.evidence import read_refused_operations, read_user_activity
+from brokers.access.usage.listener import listen_in_background
+from brokers.access.usage.settings import disable_listener, enable_listener
+from brokers.core.clock import now_ms
+from brokers.problems.detection.detectors.narrowing import find_access_problems
 from brokers.registry.models import Broker
-from brokers.reviews import decisions, lifecycle
-from brokers.reviews.lifecycle import NewReview
-from brokers.reviews.models import Decision
-from brokers.suggestions.vhost_objects import read_vhost_objects
-from brokers.usage.evidence import read_refused_operations, read_user_activity
-from brokers.usage.listener import listen_in_background
-from brokers.usage.settings import disable_listener, enable_listener
 from tests.access.edits.conftest import apply
 from tests.access.usage.conftest import add_user, connect_as
 from tests.access.usage.test_listener import wait_for_listener
@@ -122,8 +122,8 @@ class Applications:
 
 
 def test_clients_keep_working_with_the_suggested_permissions(rabbit, tmp_path, monkeypatch):
-    monkeypatch.setattr("brokers.usage.session.FLUSH_MS", 100)
-    monkeypatch.setattr("brokers.usage.sampler.EVERY_MS", 1000)
+    monkeypatch.setattr("brokers.access.usage.session.FLUSH_MS", 100)
+    monkeypatch.setattr("brokers.access.usage.sampler.EVERY_MS", 1000)
     vhost, broker = rabbit.make_vhost(), register_test_broker(rabbit)
     Broker.objects.filter(pk=broker.pk).update(prometheus_urls=rabbit.prometheus, budget_percent=100)
     broker.refresh_from_db()

@@ -6,15 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.access.models import Plan
-from brokers.clock import now_ms
-from brokers.detection.detectors.narrowing import find_access_problems
-from brokers.problems.faults import ACCESS_REFUSED
-from brokers.problems.finding import Finding
-from brokers.severity import Severity
+from brokers.access.usage import coverage
+from brokers.access.usage.operations import AMQP_091, UsageSource
+from brokers.access.usage.store import ActivityKey
+from brokers.core.clock import now_ms
+from brokers.core.severity import Severity
+from brokers.findings.faults import ACCESS_REFUSED
+from brokers.findings.finding import Finding
+from brokers.problems.detection.detectors.narrowing import find_access_problems
 from brokers.teams.models import Team
-from brokers.usage import coverage
-from brokers.usage.operations import AMQP_091, UsageSource
-from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING

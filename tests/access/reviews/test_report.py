@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from django.conf import settings
 
-from brokers.clock import DAY_MS, now_ms
-from brokers.reviews.models import Review
-from brokers.reviews.snapshot import Coverage, DataSourceCoverage
-from brokers.usage.models import CoveredPeriod
-from brokers.usage.operations import AMQP_091
+from brokers.access.reviews.models import Review
+from brokers.access.reviews.snapshot import Coverage, DataSourceCoverage
+from brokers.access.usage.models import CoveredPeriod
+from brokers.access.usage.operations import AMQP_091
+from brokers.core.clock import DAY_MS, now_ms
 from dashboard.access.queries.reviews.report_summary import describe_observed_time
 from dashboard.access.queries.reviews.report_tables import TABLES
 from dashboard.accounts.models import Role, User

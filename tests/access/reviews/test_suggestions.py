@@ -8,19 +8,19 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.clock import DAY_MS
-from brokers.libraries.generated_names import build_regex_for_generated_name
+from brokers.access.suggestions.applications import Applications
+from brokers.access.suggestions.evidence import ObservedActivity
+from brokers.access.suggestions.observed import build_observed_operation
+from brokers.access.suggestions.patterns import group_names_by_prefix, join_alternatives, matches_all_names_with_prefix
+from brokers.access.suggestions.suggest import suggest_permissions
+from brokers.access.suggestions.vhost_objects import VhostObjects
+from brokers.access.usage import evidence as stored
+from brokers.access.usage.operations import PERMISSION_OF
+from brokers.core.clock import DAY_MS
+from brokers.rabbitmq.libraries.generated_names import build_regex_for_generated_name
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.rabbitmq.permissions.model import PermissionRow
-from brokers.suggestions.applications import Applications
-from brokers.suggestions.evidence import ObservedActivity
-from brokers.suggestions.observed import build_observed_operation
-from brokers.suggestions.patterns import group_names_by_prefix, join_alternatives, matches_all_names_with_prefix
-from brokers.suggestions.suggest import suggest_permissions
-from brokers.suggestions.vhost_objects import VhostObjects
-from brokers.usage import evidence as stored
-from brokers.usage.operations import PERMISSION_OF
 
 ENGINE = Engine()
 EVERYTHING = PermissionRow("app", "shop", ".*", ".*", ".*")

@@ -9,11 +9,11 @@ import pytest
 
 from brokers.access.models import Plan, Trial
 from brokers.access.tasks import tidy
-from brokers.clock import DAY_MS, now_ms
+from brokers.access.usage.models import CoveredPeriod
+from brokers.access.usage.operations import AMQP_091
+from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.teams.models import Team
-from brokers.usage.models import CoveredPeriod
-from brokers.usage.operations import AMQP_091
-from brokers.usage.store import ActivityBatch, ActivityKey, save_batch
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import Reviewer

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pika
 import pytest
 
-from brokers.clock import DAY_MS, now_ms
-from brokers.usage import store
-from brokers.usage.models import CoveredPeriod, UsageState
-from brokers.usage.operations import UsageSource
+from brokers.access.usage import store
+from brokers.access.usage.models import CoveredPeriod, UsageState
+from brokers.access.usage.operations import UsageSource
+from brokers.core.clock import DAY_MS, now_ms
 from tests.support.own_broker import run_own_broker
 
 

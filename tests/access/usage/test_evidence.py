@@ -8,20 +8,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.clock import DAY_MS, now_ms
-from brokers.collect.fetching.capability_cache import CachedCapabilities
-from brokers.libraries.client_names import normalize_client_name
-from brokers.libraries.generated_names import build_regex_for_generated_name
-from brokers.usage import coverage, events, sampler, store
-from brokers.usage.authors import hash_object_identity
-from brokers.usage.channels import ChannelTracker, CounterKey, OpenChannel
-from brokers.usage.events import Pid
-from brokers.usage.evidence import read_user_activity
-from brokers.usage.interpreter import EventInterpreter
-from brokers.usage.models import Observation
-from brokers.usage.operations import UsageOperation, UsageSource
-from brokers.usage.store import ActivityBatch, ActivityKey
-from brokers.usage.tasks import delete_old_usage
+from brokers.access.usage import coverage, events, sampler, store
+from brokers.access.usage.authors import hash_object_identity
+from brokers.access.usage.channels import ChannelTracker, CounterKey, OpenChannel
+from brokers.access.usage.events import Pid
+from brokers.access.usage.evidence import read_user_activity
+from brokers.access.usage.interpreter import EventInterpreter
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import UsageOperation, UsageSource
+from brokers.access.usage.store import ActivityBatch, ActivityKey
+from brokers.access.usage.tasks import delete_old_usage
+from brokers.core.clock import DAY_MS, now_ms
+from brokers.polling.fetching.capability_cache import CachedCapabilities
+from brokers.rabbitmq.libraries.client_names import normalize_client_name
+from brokers.rabbitmq.libraries.generated_names import build_regex_for_generated_name
 from tests.access.usage.conftest import cover, observe
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases

@@ -7,11 +7,11 @@ import pytest
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.fixes import build_query_string_for_fix
 from brokers.access.analysis.index import PermissionIndex
-from brokers.clock import DAY_MS, now_ms
+from brokers.access.usage.models import CoveredPeriod
+from brokers.access.usage.operations import UsageSource
+from brokers.access.usage.store import ActivityKey
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, Queue, User, Vhost, build_access_index
-from brokers.usage.models import CoveredPeriod
-from brokers.usage.operations import UsageSource
-from brokers.usage.store import ActivityKey
 from tests.access.usage.conftest import cover, observe
 from tests.support.builders import make_broker
 

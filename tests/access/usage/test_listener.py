@@ -8,13 +8,13 @@ import pytest
 from brokers.access import history
 from brokers.access.models import AccessChange
 from brokers.access.state import fetch_records
-from brokers.clock import now_ms
-from brokers.usage import coverage, queue_limits, session
-from brokers.usage.evidence import read_refused_operations, read_user_activity
-from brokers.usage.listener import listen_in_background
-from brokers.usage.models import Observation, UsageState
-from brokers.usage.operations import UsageSource
-from brokers.usage.settings import disable_listener, enable_listener
+from brokers.access.usage import coverage, queue_limits, session
+from brokers.access.usage.evidence import read_refused_operations, read_user_activity
+from brokers.access.usage.listener import listen_in_background
+from brokers.access.usage.models import Observation, UsageState
+from brokers.access.usage.operations import UsageSource
+from brokers.access.usage.settings import disable_listener, enable_listener
+from brokers.core.clock import now_ms
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.access.usage.conftest import add_user, connect_as
@@ -35,7 +35,7 @@ def vhost(event_broker):
 @pytest.fixture
 def shop(event_broker, vhost, monkeypatch):
     monkeypatch.setattr(session, "FLUSH_MS", 100)
-    monkeypatch.setattr("brokers.usage.sampler.EVERY_MS", 300)
+    monkeypatch.setattr("brokers.access.usage.sampler.EVERY_MS", 300)
     broker = register_test_broker(event_broker)
     broker.budget_percent = 100
     broker.save()

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.collect.definitions.fetch import fetch_definitions
+from brokers.access.usage.evidence import read_user_activity
+from brokers.access.usage.models import UsageState
+from brokers.access.usage.polling import record_user_activity_after_poll
+from brokers.access.usage.publishers import resolve_unknown_exchanges
+from brokers.access.usage.store import ActivityKey
+from brokers.polling.definitions.fetch import fetch_definitions
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.topology.clients import Client
-from brokers.usage.evidence import read_user_activity
-from brokers.usage.models import UsageState
-from brokers.usage.polling import record_user_activity_after_poll
-from brokers.usage.publishers import resolve_unknown_exchanges
-from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.usage.conftest import add_user, connect_as, observe
 from tests.support.builders import make_broker, make_user

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from brokers import clock
 from brokers.access.analysis.index import restrict_to_vhosts
+from brokers.access.usage.models import Observation
+from brokers.access.usage.owners import QueueOwners
+from brokers.access.usage.store import ActivityKey
+from brokers.core import clock
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.permissions import reach
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
-from brokers.usage.models import Observation
-from brokers.usage.owners import QueueOwners
-from brokers.usage.store import ActivityKey
 from dashboard.access.actions.accepted_risks import accept_risks
 from dashboard.access.queries.findings import split_open_and_accepted_findings
 from dashboard.access.queries.findings_cache import wait_for_findings

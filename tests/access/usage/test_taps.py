@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.access.usage.channels import ChannelTracker
+from brokers.access.usage.interpreter import EventInterpreter
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG
-from brokers.usage.channels import ChannelTracker
-from brokers.usage.interpreter import EventInterpreter
 
 TAP = "warren.tap.0123abcd"
 EVENTS = {

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.access.suggestions.observed import build_observed_operation
+from brokers.access.usage import store
+from brokers.access.usage.channels import ChannelTracker
+from brokers.access.usage.evidence import read_user_activity
+from brokers.access.usage.interpreter import EventInterpreter
+from brokers.access.usage.models import UsageState
+from brokers.access.usage.owners import load_queue_owners
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
-from brokers.suggestions.observed import build_observed_operation
-from brokers.usage import store
-from brokers.usage.channels import ChannelTracker
-from brokers.usage.evidence import read_user_activity
-from brokers.usage.interpreter import EventInterpreter
-from brokers.usage.models import UsageState
-from brokers.usage.owners import load_queue_owners
 from dashboard.access.queries.usage import _summarize_usage_by_permission
 from tests.access.reviews.test_suggestions import access, consumer, evidence, suggest, with_queues
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

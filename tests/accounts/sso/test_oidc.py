@@ -12,7 +12,7 @@ from django.core.management import call_command
 from django.db.models import F
 from django.test import Client
 
-from brokers.periodic.models import TaskStatus
+from brokers.jobs.periodic.models import TaskStatus
 from brokers.teams.models import Membership, Team
 from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people

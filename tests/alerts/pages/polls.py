@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 
 from brokers.alerts.evaluate import evaluate_rules
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 EVERY_MS = 5_000

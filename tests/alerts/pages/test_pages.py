@@ -7,9 +7,9 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.alerts.queries.history import PAGE_SIZE

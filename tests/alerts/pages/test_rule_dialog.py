@@ -4,7 +4,7 @@ import pytest
 
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.models import Channel, Rule
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_webhook

@@ -7,7 +7,7 @@ import pytest
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
 from brokers.alerts.rule_warnings import find_threshold_warning
-from brokers.text.formats import format_percent
+from brokers.core.text.formats import format_percent
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook
 from tests.support.builders import make_user

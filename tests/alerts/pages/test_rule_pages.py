@@ -5,8 +5,8 @@ import re
 import pytest
 
 from brokers.alerts.models import Rule
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.alerts.pages.test_pages import get_page_text, make_client
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

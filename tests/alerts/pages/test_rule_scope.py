@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from brokers import clock
+from brokers.core import clock
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.common.scope import COOKIE, Scope
 from tests.alerts.rows import make_rule

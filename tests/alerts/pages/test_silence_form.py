@@ -10,7 +10,7 @@ from django.http import QueryDict
 from django.utils import timezone
 
 from brokers.alerts.models import Silence
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.alerts.forms.silence import SilenceForm

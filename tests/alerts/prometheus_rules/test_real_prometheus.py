@@ -9,7 +9,7 @@ from brokers.alerts.import_file import prepare_import
 from brokers.alerts.models import Alert
 from brokers.alerts.rule_import import import_rules
 from tests.alerts.prometheus_rules.test_conversion import expand
-from tests.brokers.collect.conftest import read, register, tick
+from tests.brokers.polling.conftest import read, register, tick
 from tests.support.own_broker import run_own_broker
 from tests.support.rabbitmq_versions import VERSIONS, list_selected_versions
 from tests.support.waiting import wait_until

@@ -7,13 +7,13 @@ import time
 import pytest
 from django.db.models import F
 
-from brokers.clock import DAY_MS
+from brokers.access.reviews import decisions, lifecycle
+from brokers.access.reviews.models import Decision
+from brokers.access.usage.listener import listen_in_background
+from brokers.access.usage.models import CoveredPeriod, Observation
+from brokers.access.usage.settings import enable_listener
+from brokers.core.clock import DAY_MS
 from brokers.registry.models import Broker
-from brokers.reviews import decisions, lifecycle
-from brokers.reviews.models import Decision
-from brokers.usage.listener import listen_in_background
-from brokers.usage.models import CoveredPeriod, Observation
-from brokers.usage.settings import enable_listener
 from dashboard.access.queries.findings import filter_findings_by_vhost
 from dashboard.access.queries.findings_cache import wait_for_findings
 from dashboard.access.queries.permission_cache import get_cached_permission_index
@@ -54,8 +54,8 @@ def rabbit(request, tmp_path):
 
 @pytest.fixture
 def watched(rabbit, monkeypatch):
-    monkeypatch.setattr("brokers.usage.session.FLUSH_MS", 100)
-    monkeypatch.setattr("brokers.usage.sampler.EVERY_MS", 1000)
+    monkeypatch.setattr("brokers.access.usage.session.FLUSH_MS", 100)
+    monkeypatch.setattr("brokers.access.usage.sampler.EVERY_MS", 1000)
     broker = register_test_broker(rabbit)
     Broker.objects.filter(pk=broker.pk).update(prometheus_urls=rabbit.prometheus, budget_percent=100)
     broker.refresh_from_db()

@@ -6,9 +6,9 @@ import datetime as dt
 import re
 from collections.abc import Iterator, Sequence
 
-from brokers.incidents.problem import Problem
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_queue import find_queue

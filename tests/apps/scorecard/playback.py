@@ -19,16 +19,16 @@ import pytest
 from django.test import Client, override_settings
 
 from brokers.alerts.delivery import courier
-from brokers.collect import claims, tasks
-from brokers.collect.models import PollState
-from brokers.decoders import warm_up_msgspec_decoders
-from brokers.lag.state import ConsumerState
+from brokers.core.decoders import warm_up_msgspec_decoders
+from brokers.jobs.periodic.runner import is_task_due, run_task
 from brokers.metrics.current_values import get_metric_column
-from brokers.periodic.runner import is_task_due, run_task
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling import claims, tasks
+from brokers.polling.models import PollState
 from brokers.rabbitmq import http
 from brokers.registry import services
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.tokens import create_token

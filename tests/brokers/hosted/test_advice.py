@@ -10,6 +10,8 @@ from unittest.mock import Mock
 import pytest
 from django.template.loader import render_to_string
 
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.capabilities import detect_capabilities
 from brokers.rabbitmq.connect_advice import add_permission_advice
@@ -22,8 +24,6 @@ from brokers.rabbitmq.hosting import describe_how_to_add_tag, detect_hosting_pro
 from brokers.rabbitmq.prometheus_verification import VerifiedEndpoints
 from brokers.rabbitmq.structs import Listener, Overview, Whoami
 from brokers.registry.details import VhostDetail
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role
 from tests.support.brokers import TestBroker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue

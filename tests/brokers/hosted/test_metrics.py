@@ -7,21 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from brokers.collect.fetching.capability_cache import (
+from brokers.polling.fetching.capability_cache import (
     CachedCapabilities,
     decode_capabilities,
     describe_prometheus_problems,
 )
-from brokers.collect.models import PollState
-from brokers.collect.outcome import PollOutcome
+from brokers.polling.models import PollState
+from brokers.polling.outcome import PollOutcome
 from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.hosted_metrics import create_prometheus_client
 from brokers.rabbitmq.node_addresses import get_prometheus_urls
 from brokers.rabbitmq.structs import Listener, Overview
 from brokers.registry.services import BrokerInput, add_broker
-from tests.brokers.collect.conftest import Poll, load_latest_snapshot, tick
 from tests.brokers.hosted.provider_proxy import run_provider_proxy
+from tests.brokers.polling.conftest import Poll, load_latest_snapshot, tick
 from tests.support.brokers import ProductionBroker
 from tests.support.cases import all_cases
 from tests.support.local_cluster import LocalCluster

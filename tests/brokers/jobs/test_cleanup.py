@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.clock import DAY_MS, now_ms
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.jobs import tasks
 from brokers.jobs.models import Job, JobState
 

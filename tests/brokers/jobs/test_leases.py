@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from django.db.models import Q, QuerySet
 
-from brokers import leases
-from brokers.series.models import Upkeep
+from brokers.core import leases
+from brokers.metrics.series.models import Upkeep
 from tests.support.builders import make_broker
 from tests.support.clock import Clock
 

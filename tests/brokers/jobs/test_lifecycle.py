@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from django.db import OperationalError, connections
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.jobs import kinds, services
 from brokers.jobs import worker as worker_module
 from brokers.jobs.due_check import has_waiting_jobs

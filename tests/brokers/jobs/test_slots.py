@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers import leases
+from brokers.core import leases
 from brokers.jobs import kinds, services, slots
 from brokers.jobs.models import Job, JobState
 from tests.brokers.jobs.test_lifecycle import count_until_stopped, wait_for

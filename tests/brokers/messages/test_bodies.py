@@ -13,10 +13,10 @@ import zstandard
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.content.decoding.body import BodyForm
-from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages.bodies import format_body
-from brokers.messages.content import ContentReader
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.brokers.messages.strategies import seeded

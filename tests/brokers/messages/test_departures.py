@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.jobs.models import Job
 from brokers.messages.replay import departures as found
 from brokers.messages.replay import ledger

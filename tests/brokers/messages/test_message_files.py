@@ -10,11 +10,11 @@ import zipfile
 
 import pytest
 
+from brokers.core.text_encoding import FileError
 from brokers.messages.files import json_stream
 from brokers.messages.files.formats import convert_dump_queue_message
 from brokers.messages.files.read import read_message_file
 from brokers.rabbitmq.amqp.raw_message import message_to_json
-from brokers.text_encoding import FileError
 from tests.support.cases import all_cases
 
 BODIES = ['größe "}]\\\n😀\u2028', "b"]

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pika
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.messages import peeking
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.replay import run

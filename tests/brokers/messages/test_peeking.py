@@ -17,6 +17,7 @@ from brokers.messages import archiving, peeking, queue_lock
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import ArchiveReason, Refusal
 from brokers.messages.read_decision import PeekRefusedError, plan_peek
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
@@ -24,7 +25,6 @@ from brokers.rabbitmq.amqp.wire import FRAME_MAX
 from brokers.rabbitmq.deaths import find_message_origin
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.archive import put_back
 from tests.support.brokers import TestBroker

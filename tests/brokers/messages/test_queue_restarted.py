@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.messages import peeking
 from brokers.messages.replay import mover
 from brokers.messages.replay.spec import Target

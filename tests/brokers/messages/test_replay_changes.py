@@ -3,8 +3,8 @@
 import pika
 import pytest
 
-from brokers.content.settings import ContentSettings, Rules
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
+from brokers.messages.content.settings import ContentSettings, Rules
 from brokers.messages.replay import scan_sample
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.dry_run import dry_run_replay, forecast_replay_from_scan

@@ -4,7 +4,7 @@ import msgspec
 import pika
 import pytest
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.spec import Target
 from brokers.messages.safety_copies import get_safety_copies

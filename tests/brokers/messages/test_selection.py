@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.failure_time import read_failure_time
 from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.replay.spec import MessageSelection

@@ -14,9 +14,9 @@ from urllib.parse import quote
 
 import pytest
 
-from brokers.probe import flow
-from brokers.probe.load import processes
-from brokers.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe import flow
+from brokers.cluster.probe.load import processes
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import verification
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url

@@ -14,12 +14,12 @@ import pika
 import pytest
 from django.test import Client
 
+from brokers.cluster.probe import flow
+from brokers.cluster.probe import services as probes
+from brokers.cluster.probe.load import processes
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.messages import archiving, peeking, queue_lock
 from brokers.messages.peek_planning import CrashProtection
-from brokers.probe import flow
-from brokers.probe import services as probes
-from brokers.probe.load import processes
-from brokers.probe.load.settings import LoadTestSettings
 from brokers.rabbitmq import permission_levels
 from brokers.rabbitmq.connect_amqp_steps import run_amqp_checks
 from brokers.rabbitmq.connect_features import GrantedPermissions, check_available_features

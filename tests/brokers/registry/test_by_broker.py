@@ -2,8 +2,8 @@
 
 import pytest
 
-from brokers import by_broker
-from brokers.by_broker import BrokerCache
+from brokers.core import by_broker
+from brokers.core.by_broker import BrokerCache
 
 
 def test_entry_is_dropped_when_its_broker_is_removed():

@@ -7,9 +7,9 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.collect.definitions.object_details import find_temporary_queues
-from brokers.libraries.generated_names import build_family_regex, get_family, vary_generated_name
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.polling.definitions.object_details import find_temporary_queues
+from brokers.rabbitmq.libraries.generated_names import build_family_regex, get_family, vary_generated_name
 from brokers.rabbitmq.structs import Policy, Queue
 from tests.support.cases import all_cases
 

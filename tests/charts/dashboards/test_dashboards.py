@@ -13,13 +13,13 @@ from urllib.parse import parse_qs
 import pytest
 from django.db import connection
 
-from brokers import clock
 from brokers.alerts.models import Rule
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.selection import NameSelection
-from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights

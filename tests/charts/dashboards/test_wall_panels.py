@@ -7,14 +7,14 @@ import re
 
 import pytest
 
-from brokers import clock
 from brokers.alerts.models import Rule
-from brokers.collect.models import PollState
+from brokers.core import clock
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_metrics import list_metric_choices

@@ -8,10 +8,10 @@ import pytest
 from cryptography.fernet import Fernet
 from django.core.management import call_command
 
-from brokers.clock import DAY_MS, now_ms
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.topology import definition_backups, definition_uploads
 from brokers.topology.models import DefinitionsCopy
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 

@@ -7,12 +7,12 @@ from unittest import mock
 import msgspec
 import pytest
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.collect.definitions.object_details import convert_definitions_to_object_details
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.polling.definitions.object_details import convert_definitions_to_object_details
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.structs import Exchange
 from brokers.registry.details import ExchangeDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user

@@ -7,10 +7,10 @@ import time
 import pytest
 from django.test import Client
 
-from brokers.collect.models import PollState
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.cluster.queries.nodes.exchanges import EXCHANGES_SHOWN, build_column_headers, build_exchange_table

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases

@@ -9,10 +9,10 @@ from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
-from brokers.collect.models import BrokerEvent, PollState
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

@@ -7,11 +7,11 @@ import time
 import pytest
 from django.test import Client
 
-from brokers.collect.models import PollState
-from brokers.collect.pacing import last_readings
-from brokers.collect.pacing.last_readings import LastFetches, MetricGroupFetch
-from brokers.collect.pacing.poll_schedule import Tier
-from brokers.collect.responses.costs import PollCosts, RequestCost, encode_costs
+from brokers.polling.models import PollState
+from brokers.polling.pacing import last_readings
+from brokers.polling.pacing.last_readings import LastFetches, MetricGroupFetch
+from brokers.polling.pacing.poll_schedule import Tier
+from brokers.polling.responses.costs import PollCosts, RequestCost, encode_costs
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.collector.broker_polling import build_polling_interval_rows, build_polling_summary
 from tests.support.builders import make_broker, make_user

@@ -5,9 +5,9 @@ from __future__ import annotations
 import datetime as dt
 import math
 
-from brokers.collect.models import PollState
-from brokers.collect.responses.channels import Publisher, Publishers, encode_publishers
-from brokers.collect.state import Condition
+from brokers.polling.models import PollState
+from brokers.polling.responses.channels import Publisher, Publishers, encode_publishers
+from brokers.polling.state import Condition
 from dashboard.cluster.queries.nodes.publishing import build_publishing_stats_cards
 from dashboard.common.metrics.facts import VisibleBrokerState
 from tests.support.cases import all_cases

@@ -12,11 +12,11 @@ from django.test import Client
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Span
+from brokers.metrics.series.retention import Retention, get_broker_retention, validate_retention
 from brokers.registry.models import Broker
-from brokers.series.levels import Level
-from brokers.series.metrics import Kind
-from brokers.series.models import Span
-from brokers.series.retention import Retention, get_broker_retention, validate_retention
 from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.cluster.forms.retention import RetentionForm
 from dashboard.cluster.queries.retention import FIELDS, build_retention_plan

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from brokers.probe import flow
+from brokers.cluster.probe import flow
 from brokers.registry.connections import get_amqp_address
 from tests.support.messages import register_test_broker
 from tests.support.waiting import wait_until

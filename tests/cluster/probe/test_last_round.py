@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.collect.steps.snapshot import _add_probe_metrics
-from brokers.probe.models import ProbeRound
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
+from brokers.cluster.probe.models import ProbeRound
+from brokers.core.clock import now_ms
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.steps.snapshot import _add_probe_metrics
 from dashboard.accounts.models import Role
 from tests.support.builders import append_snapshot, make_broker, make_user
 from tests.support.pages import read_html

@@ -6,12 +6,12 @@ from io import StringIO
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.cluster.probe.load import processes
+from brokers.cluster.probe.load.runs import LoadTestRun
+from brokers.cluster.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe.load.tally import ClientCounters
 from brokers.jobs.models import Job
 from brokers.jobs.worker import Worker
-from brokers.probe.load import processes
-from brokers.probe.load.runs import LoadTestRun
-from brokers.probe.load.settings import LoadTestSettings
-from brokers.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client

@@ -13,9 +13,9 @@ from typing import Any
 import pika
 import pytest
 
-from brokers.probe.load import client
-from brokers.probe.load.settings import LoadTestSettings
-from brokers.probe.load.tally import ClientCounters
+from brokers.cluster.probe.load import client
+from brokers.cluster.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker

@@ -7,12 +7,12 @@ from dataclasses import asdict
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.cluster.probe.load import runs
+from brokers.cluster.probe.load.job import summarize_load_test
+from brokers.cluster.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe.load.tally import ClientCounters, compute_histogram_buckets
 from brokers.jobs.models import Job
 from brokers.jobs.worker import Worker
-from brokers.probe.load import runs
-from brokers.probe.load.job import summarize_load_test
-from brokers.probe.load.settings import LoadTestSettings
-from brokers.probe.load.tally import ClientCounters, compute_histogram_buckets
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client

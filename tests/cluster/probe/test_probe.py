@@ -7,18 +7,18 @@ from html import unescape
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.probe import flow, services
-from brokers.probe.last_round import get_probe_metrics
-from brokers.probe.models import ProbePlan, ProbeRound
-from brokers.probe.services import ProbeSettings
+from brokers.cluster.probe import flow, services
+from brokers.cluster.probe.last_round import get_probe_metrics
+from brokers.cluster.probe.models import ProbePlan, ProbeRound
+from brokers.cluster.probe.services import ProbeSettings
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Node
 from brokers.registry import services as registry
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from brokers.registry.details import VhostDetail
 from brokers.registry.settings import BrokerInput
-from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user

@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.probe.step_statistics import compute_percentile, compute_step_medians, is_slow
+from brokers.cluster.probe.step_statistics import compute_percentile, compute_step_medians, is_slow
 
 
 def test_median_duration_requires_at_least_five_probes():

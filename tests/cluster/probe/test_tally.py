@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from brokers.probe.load.tally import ClientCounters, compute_histogram_buckets, compute_percentile_ms
-from brokers.probe.step_statistics import compute_percentile
+from brokers.cluster.probe.load.tally import ClientCounters, compute_histogram_buckets, compute_percentile_ms
+from brokers.cluster.probe.step_statistics import compute_percentile
 from brokers.rabbitmq.amqp.channel import Confirm
 
 

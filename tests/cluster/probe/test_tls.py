@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.probe import flow, services
-from brokers.probe.load import processes
-from brokers.probe.load.settings import LoadTestSettings
+from brokers.cluster.probe import flow, services
+from brokers.cluster.probe.load import processes
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.rabbitmq.amqp.address import build_address_from_url, parse_host_and_port
 from brokers.registry.services import get_broker_endpoint
 from tests.support.certificates import make_certificate, make_server_context

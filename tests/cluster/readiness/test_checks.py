@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from brokers.cluster.readiness.checks import find_affected_objects
+from brokers.cluster.readiness.inventory import Connection, Inventory
+from brokers.cluster.readiness.releases import (
+    BY_NAME,
+    SERIES,
+    find_upgrade_path,
+    is_out_of_support,
+    list_newer_release_series,
+)
+from brokers.cluster.readiness.steps import list_manual_checks, plan_upgrade_steps
 from brokers.rabbitmq.structs import Exchange, FeatureFlag, Node, Policy, Queue
-from brokers.readiness.checks import find_affected_objects
-from brokers.readiness.inventory import Connection, Inventory
-from brokers.readiness.releases import BY_NAME, SERIES, find_upgrade_path, is_out_of_support, list_newer_release_series
-from brokers.readiness.steps import list_manual_checks, plan_upgrade_steps
 from dashboard.core.config.data_folder import BASE_DIR
 
 

@@ -7,9 +7,9 @@ import io
 
 import pytest
 
-from brokers.clock import DAY_MS
+from brokers.cluster.readiness.inventory import Inventory, UncheckedItem
+from brokers.core.clock import DAY_MS
 from brokers.rabbitmq.structs import Exchange, FeatureFlag, Queue
-from brokers.readiness.inventory import Inventory, UncheckedItem
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.readiness import report
 from tests.shell.api.conftest import make_api_client

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pika
 import pytest
 
+from brokers.cluster.readiness import changes
+from brokers.cluster.readiness.checks import find_affected_objects
+from brokers.cluster.readiness.inventory import read_inventory
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.management import Management
-from brokers.readiness import changes
-from brokers.readiness.checks import find_affected_objects
-from brokers.readiness.inventory import read_inventory
 from tests.support.brokers import TestBroker
 from tests.support.own_broker import run_own_broker
 from tests.support.waiting import wait_until

@@ -9,12 +9,12 @@ import pika
 import pytest
 from django.utils import timezone
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token

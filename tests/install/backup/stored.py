@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.db import connection
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments
 from brokers.messages.archive_storage import get_messages_with_content, insert_messages

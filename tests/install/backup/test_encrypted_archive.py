@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError
 
-from brokers import clock
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.segments import delete_segments
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive.upkeep import merge_small_segments
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor

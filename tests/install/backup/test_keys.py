@@ -14,7 +14,7 @@ from django.core.management import CommandError
 from django.db.models import F
 from django.test import override_settings
 
-from brokers import clock
+from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
 from dashboard.core.config.keys import processes

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from django.conf import settings
 
-from brokers.series.models import Snapshot
+from brokers.metrics.series.models import Snapshot
 from dashboard.install.backup.backup_writer import write_backup_file
 from tests.install.backup.conftest import use_database
 from tests.install.backup.filling import dump_tables

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from brokers.alerts.models import Alert, Notification, Recipient
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.jobs.models import Job, JobState
 from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker

@@ -13,13 +13,13 @@ import pytest
 from django.db import OperationalError, connection
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.collect import disk as rooms
-from brokers.collect import tasks
-from brokers.collect.disk import LOG_BYTES, DiskSpace, get_disk_space, record_disk_full_error
-from brokers.collect.models import PollState
-from brokers.collect.state import Condition, PollStatusInputs, determine_broker_state, get_broker_state
-from brokers.disk_full import is_disk_full
+from brokers.core.clock import now_ms
+from brokers.core.disk_full import is_disk_full
+from brokers.polling import disk as rooms
+from brokers.polling import tasks
+from brokers.polling.disk import LOG_BYTES, DiskSpace, get_disk_space, record_disk_full_error
+from brokers.polling.models import PollState
+from brokers.polling.state import Condition, PollStatusInputs, determine_broker_state, get_broker_state
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.collector.page import describe_collector_status

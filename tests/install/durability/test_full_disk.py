@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 import requests
 
-from brokers.clock import now_ms
-from brokers.collect.state import Condition
-from brokers.series.codec import decode_snapshot
+from brokers.core.clock import now_ms
+from brokers.metrics.series.codec import decode_snapshot
+from brokers.polling.state import Condition
 from tests.support.brokers import TestBroker
 from tests.support.collected import list_snapshot_times, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in

@@ -21,17 +21,17 @@ _ROOT = Path(__file__).resolve().parents[3]
 # Tests that use the database and need no broker.
 _STORED = [
     *(
-        f"tests/brokers/series/test_{name}.py"
+        f"tests/brokers/metrics/series/test_{name}.py"
         for name in ("read", "reference", "upkeep", "retention", "latest_snapshot")
     ),
     "tests/brokers/registry/test_slots.py",
     "tests/install/test_long_history.py",
     *(f"tests/alerts/test_{name}.py" for name in ("composing", "delivery", "failing_channels")),
     *(f"tests/problems/system/test_{name}.py" for name in ("tasks", "channels", "pages")),
-    "tests/brokers/collect/test_claims.py",
+    "tests/brokers/polling/test_claims.py",
     "tests/charts/dashboards/test_dashboards.py",
     "tests/brokers/jobs/test_leases.py",
-    "tests/brokers/periodic",
+    "tests/brokers/jobs/periodic",
     "tests/brokers/jobs/test_lifecycle.py",
     "tests/shell/live/test_snapshot_watcher.py",
 ]

@@ -9,11 +9,11 @@ import pytest
 from celery import beat
 from django.db import connection
 
-from brokers.clock import now_ms
-from brokers.collect import claims
-from brokers.collect.models import PollState
+from brokers.core.clock import now_ms
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
+from brokers.polling import claims
+from brokers.polling.models import PollState
 from brokers.registry import services
 from dashboard.beat import Scheduler
 from dashboard.celery import app

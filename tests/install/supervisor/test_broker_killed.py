@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from brokers.clock import now_ms
-from brokers.collect.state import Condition
+from brokers.core.clock import now_ms
+from brokers.polling.state import Condition
 from tests.support.collected import list_snapshot_times, read_broker_state, read_poll_facts, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in
 from tests.support.own_broker import OwnBroker

@@ -8,7 +8,7 @@ import sys
 # Without prepared decoders, this script crashes within seconds.
 _RACE = """
 import sys, threading, msgspec
-from brokers.decoders import warm_up_msgspec_decoders
+from brokers.core.decoders import warm_up_msgspec_decoders
 sys.setswitchinterval(1e-6)
 for _ in range(60):
     one = msgspec.defstruct("One", [("a", int, 0), ("b", dict[str, float], {})])

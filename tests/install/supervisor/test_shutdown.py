@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from brokers.collect.state import Condition
+from brokers.polling.state import Condition
 from tests.support.brokers import TestBroker
 from tests.support.collected import wait_for_condition
 from tests.support.dashboard_server import DashboardServer

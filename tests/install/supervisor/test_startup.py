@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from brokers.collect.state import Condition
+from brokers.polling.state import Condition
 from tests.support.brokers import TestBroker
 from tests.support.collected import read_poll_facts, wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard

@@ -13,9 +13,9 @@ import pytest
 from django.core.management import call_command
 
 from brokers.alerts.models import Rule
+from brokers.findings.models import SystemProblem
 from brokers.messages.archiving import archive_messages
-from brokers.problems.models import SystemProblem
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.integrations.cli import client

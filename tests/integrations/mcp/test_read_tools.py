@@ -15,9 +15,9 @@ from django.core.management import call_command
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.messages import archiving
 from brokers.metrics.registry import list_metrics
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role, User
@@ -25,7 +25,7 @@ from dashboard.integrations.mcp import server
 from dashboard.integrations.mcp.tools import _CODES, _describe_metric
 from dashboard.operations.actions import operations
 from tests.alerts.histories import make_rule
-from tests.brokers.collect.conftest import Poll, read, register, tick
+from tests.brokers.polling.conftest import Poll, read, register, tick
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from brokers.collect.models import PollState
 from brokers.metrics.registry import list_metrics
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.integrations.prometheus import broker_metrics
 from dashboard.integrations.prometheus.broker_metrics import (
     BrokerMetricsCollector,

@@ -14,10 +14,10 @@ from django.http import HttpResponse
 from django.test import Client
 from prometheus_client.parser import text_string_to_metric_families
 
-from brokers.collect.models import PollState
-from brokers.collect.responses.costs import PollCosts, RequestCost
+from brokers.metrics.series.models import Span
+from brokers.polling.models import PollState
+from brokers.polling.responses.costs import PollCosts, RequestCost
 from brokers.registry.models import Broker
-from brokers.series.models import Span
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from dashboard.install.checks import service_checks

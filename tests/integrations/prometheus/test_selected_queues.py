@@ -10,7 +10,7 @@ from django.test import Client
 from prometheus_client.parser import text_string_to_metric_families
 
 from brokers.metrics.registry import list_metrics
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.integrations.prometheus import broker_metrics
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user

@@ -8,17 +8,17 @@ from typing import Any
 import pika
 from django.db.models import F
 
-from brokers import clock
-from brokers.auto_scans import scheduler
-from brokers.auto_scans.models import AutoScanQueue, AutoScanRule, AutoScanSchedule
-from brokers.collect.claims import PollType, claim_poll
-from brokers.collect.definitions.refresh import refresh_definitions
-from brokers.collect.models import PollState
-from brokers.collect.poll import poll_broker_and_log_errors
+from brokers.core import clock
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans import scheduler
+from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule, AutoScanSchedule
 from brokers.messages.scans.store import find_latest_scan
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.claims import PollType, claim_poll
+from brokers.polling.definitions.refresh import refresh_definitions
+from brokers.polling.models import PollState
+from brokers.polling.poll import poll_broker_and_log_errors
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker, run_job_inline
 from tests.support.waiting import wait_until

@@ -10,14 +10,14 @@ from contextlib import contextmanager
 import pika
 import pytest
 
-from brokers.auto_scans.collecting import checks, job
-from brokers.auto_scans.collecting.schedule import start_collecting
-from brokers.auto_scans.models import CollectedQueue
 from brokers.jobs.models import Job
 from brokers.jobs.services import cancel_job, pause_job
 from brokers.jobs.worker import Worker
 from brokers.messages import archive_storage, facts, peeking
 from brokers.messages.archive.contents import load_contents, read_content
+from brokers.messages.auto_scans.collecting import checks, job
+from brokers.messages.auto_scans.collecting.schedule import start_collecting
+from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.limit_policy import build_limit_policy_name
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
 from brokers.messages.reader import Reader
@@ -267,7 +267,7 @@ def test_a_turn_ends_for_a_peek_and_for_a_consumer(broker, site, slow_storage, m
 
 
 def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage, monkeypatch):
-    monkeypatch.setattr("brokers.auto_scans.collecting.schedule.RETRY_MS", 600_000)
+    monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule.RETRY_MS", 600_000)
     site.declare("a.dlq", 3000)
     site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, "a.dlq", QUEUE)
@@ -279,7 +279,7 @@ def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage, m
 
 
 def test_metrics_start_a_job_only_for_new_messages(site, monkeypatch):
-    monkeypatch.setattr("brokers.auto_scans.collecting.schedule._EMPTY_MS", 10**12)
+    monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule._EMPTY_MS", 10**12)
     site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     collect_now(site.broker)

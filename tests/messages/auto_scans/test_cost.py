@@ -5,8 +5,8 @@ from __future__ import annotations
 import psutil
 import pytest
 
-from brokers.auto_scans import budget
-from brokers.auto_scans.models import AutoScanQueue, AutoScanSchedule
+from brokers.messages.auto_scans import budget
+from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from tests.messages.auto_scans.site import Site
 from tests.support.broker_memory import NodeMemory
 from tests.support.messages import run_job_inline

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from brokers.auto_scans import give_way, read
 from brokers.jobs import worker
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans import give_way, read
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.peeking import peek_queue
 from brokers.messages.read_decision import plan_peek

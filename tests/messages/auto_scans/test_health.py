@@ -6,13 +6,13 @@ import time
 
 import pytest
 
-from brokers import clock
-from brokers.auto_scans import read, scheduler
-from brokers.collect.claims import PollType, claim_poll
-from brokers.collect.poll import poll_broker_and_log_errors
-from brokers.lag.state import ConsumerState
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.core import clock
+from brokers.messages.auto_scans import read, scheduler
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.claims import PollType, claim_poll
+from brokers.polling.poll import poll_broker_and_log_errors
 from tests.messages.auto_scans.site import Site
 from tests.support.messages import run_job_inline
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from brokers import clock
-from brokers.auto_scans import budget, scheduler
-from brokers.auto_scans.due_check import list_due_broker_ids
-from brokers.auto_scans.models import AutoScanQueue, AutoScanRule
+from brokers.core import clock
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans import budget, scheduler
+from brokers.messages.auto_scans.due_check import list_due_broker_ids
+from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
 from dashboard.accounts.models import AuditEntry
 from tests.messages.auto_scans.site import Site
 from tests.support.messages import enqueue_replay, run_job_inline

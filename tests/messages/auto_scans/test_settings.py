@@ -6,10 +6,10 @@ import pytest
 from django.db import connection
 from django.template import Context, Template
 
-from brokers.auto_scans import safety
-from brokers.auto_scans.collected import is_collected
-from brokers.auto_scans.models import AutoScanRule
-from brokers.auto_scans.status import get_auto_scan_status
+from brokers.messages.auto_scans import safety
+from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.auto_scans.models import AutoScanRule
+from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.queries.auto_scans import list_covered_queues

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.registry.models import Broker
 
 

@@ -7,29 +7,29 @@ import pytest
 
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Rule
-from brokers.auto_scans.poll_metrics import add_collected_metrics
-from brokers.by_broker import clear_broker_caches
-from brokers.clock import now_ms
-from brokers.health.analysis import analyze_snapshot
-from brokers.lag.derived_columns import PollInputs, add_derived_columns
-from brokers.lag.exits.readings import COUNTERS
-from brokers.lag.pace_store import load_learned_paces
+from brokers.core.by_broker import clear_broker_caches
+from brokers.core.clock import now_ms
+from brokers.findings.endings import End, find_endings
+from brokers.findings.health.analysis import analyze_snapshot
+from brokers.findings.models import DetectorRecord
+from brokers.findings.storage import load_findings
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive_storage import insert_messages
+from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.messages.models import ArchivedMessage
-from brokers.problems.endings import End, find_endings
-from brokers.problems.models import DetectorRecord
-from brokers.problems.storage import load_findings
+from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns
+from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.lag.pace_store import load_learned_paces
+from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.store import save_snapshot
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.details import VhostDetail
 from brokers.registry.slots import ObjectIndex, ObjectName
-from brokers.series.codec import Snapshot, Table, decode_snapshot
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.series.store import save_snapshot
 from tests.alerts.histories import make_rule
-from tests.brokers.health.test_failure_states import fail
-from tests.brokers.health.worked_queue import Workload, iter_polls
+from tests.brokers.findings.test_failure_states import fail
+from tests.brokers.findings.worked_queue import Workload, iter_polls
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 from tests.support.detectors import detect_problems

@@ -12,16 +12,16 @@ from django.core.management import call_command
 from django.test import Client
 from django.urls import reverse
 
-from brokers.auto_scans.models import CollectedQueue
-from brokers.auto_scans.poll_metrics import add_collected_metrics
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.messages.archiving import archive_messages
+from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.messages.models import Scan
+from brokers.metrics.series.codec import decode_snapshot, encode_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from brokers.series.codec import decode_snapshot, encode_snapshot
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.integrations.mcp.caller import ToolCallError
 from dashboard.integrations.mcp.tools import failed_messages

@@ -14,9 +14,9 @@ import cbor2
 import msgspec
 import zstandard
 
-from brokers.content.decoding.values import MAX_BYTES, MAX_VALUES
-from brokers.content.masking.detectors import RECOMMENDED
-from brokers.messages.content import ContentReader
+from brokers.messages.content.decoding.values import MAX_BYTES, MAX_VALUES
+from brokers.messages.content.masking.detectors import RECOMMENDED
+from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from dashboard.messages.queries.message_view import MessageEvent, build_message_view
 from tests.messages.content.samples import (

@@ -12,12 +12,12 @@ from typing import Any
 import fastavro
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
-from brokers.content.decoding.selection import Decoder, Decoders
-from brokers.content.masking.rules import Rules
-from brokers.content.models import BodyFormat
-from brokers.content.settings import ContentSettings, parse_schema
-from brokers.content.uploads import read_uploaded_schema
-from brokers.messages.content import ContentReader
+from brokers.messages.content.decoding.selection import Decoder, Decoders
+from brokers.messages.content.masking.rules import Rules
+from brokers.messages.content.models import BodyFormat
+from brokers.messages.content.reading import ContentReader
+from brokers.messages.content.settings import ContentSettings, parse_schema
+from brokers.messages.content.uploads import read_uploaded_schema
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 
 # The files as a browser uploads them, without the folder in the import path.

@@ -14,9 +14,9 @@ import fastavro
 import msgspec
 import pytest
 
-from brokers.content.decoding.body import BodyForm
-from brokers.content.decoding.values import SchemaError
-from brokers.content.uploads import read_uploaded_schema
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.values import SchemaError
+from brokers.messages.content.uploads import read_uploaded_schema
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.messages.content.samples import (
     AVRO_CUSTOMER,
@@ -169,7 +169,7 @@ def test_invalid_upload_is_explained(files: dict[str, bytes], error: str) -> Non
 
 
 def test_compiling_a_schema_has_a_time_limit(monkeypatch):
-    monkeypatch.setattr("brokers.content.uploads._COMPILE_TIMEOUT_S", 0.001)
+    monkeypatch.setattr("brokers.messages.content.uploads._COMPILE_TIMEOUT_S", 0.001)
     with pytest.raises(SchemaError, match="Compiling took over"):
         read_uploaded_schema({"a.proto": b'syntax = "proto3"; message A {}'})
 

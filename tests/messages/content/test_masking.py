@@ -13,10 +13,10 @@ import msgspec
 import pytest
 import zstandard
 
-from brokers.content.decoding.body import BodyForm
-from brokers.content.decoding.values import MAX_BYTES
-from brokers.content.masking.detectors import RECOMMENDED
-from brokers.messages.content import MASK, Content
+from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.masking.detectors import RECOMMENDED
+from brokers.messages.content.reading import MASK, Content
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from tests.messages.content.samples import (

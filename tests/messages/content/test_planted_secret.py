@@ -24,10 +24,10 @@ from django.core import serializers
 from django.core.management import call_command
 from django.test import Client
 
-from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job
 from brokers.messages import archiving
-from brokers.messages.content import MASK, load_content_reader
+from brokers.messages.content.models import MaskingRule
+from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens

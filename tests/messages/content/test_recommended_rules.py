@@ -15,12 +15,12 @@ import pytest
 from django.apps import apps
 from django.db import connection
 
-from brokers.content.masking.detectors import RECOMMENDED
-from brokers.content.models import MaskingRule
-from brokers.messages.content import MASK, Content, load_content_reader
+from brokers.messages.content.masking.detectors import RECOMMENDED
+from brokers.messages.content.models import MaskingRule
+from brokers.messages.content.reading import MASK, Content, load_content_reader
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import message_to_json
-from tests.brokers.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
+from tests.brokers.rabbitmq.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
 from tests.messages.content.samples import build_content_reader, build_sample_message, encode_protobuf_order
 from tests.support.cases import all_cases
 
@@ -209,7 +209,7 @@ def test_library_messages_without_personal_data_are_unchanged() -> None:
 @pytest.mark.django_db
 @pytest.mark.parametrize(("kept", "is_extended"), [(0, False), (3, False), (20, True)])
 def test_upgrade_extends_only_the_recommended_rules(kept: int, is_extended: bool) -> None:
-    migration = import_module("brokers.content.migrations.0003_more_recommended_rules")
+    migration = import_module("brokers.messages.content.migrations.0003_more_recommended_rules")
     before = {*migration.EARLIER[:kept], "pwd"}
     MaskingRule.objects.bulk_create(MaskingRule(kind="field", pattern=pattern) for pattern in before)
     migration.add_rules(apps, connection.schema_editor())
@@ -220,5 +220,5 @@ def test_upgrade_extends_only_the_recommended_rules(kept: int, is_extended: bool
 @pytest.mark.django_db
 def test_reader_version_changes_with_the_code(monkeypatch: pytest.MonkeyPatch) -> None:
     before = load_content_reader().version
-    monkeypatch.setattr("brokers.content.settings._CODE_VERSION", 0)
+    monkeypatch.setattr("brokers.messages.content.settings._CODE_VERSION", 0)
     assert load_content_reader().version != before

@@ -9,9 +9,9 @@ import cbor2
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
-from brokers.content.masking.detectors import RECOMMENDED
-from brokers.content.models import BodySchema, MaskingRule
-from brokers.messages.content import MASK, load_content_reader
+from brokers.messages.content.masking.detectors import RECOMMENDED
+from brokers.messages.content.models import BodySchema, MaskingRule
+from brokers.messages.content.reading import MASK, load_content_reader
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import (

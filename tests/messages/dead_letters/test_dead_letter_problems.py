@@ -8,12 +8,12 @@ from typing import Any
 import pika
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.dead_letters import DeadLetterSettings, get_dead_letter_settings
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
-from tests.brokers.collect.conftest import Poll, load_detail, read, register, tick
+from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import CAUGHT_BY_POLICY, build_binding, exchange, find_routes
 from tests.support.brokers import TestBroker
 from tests.support.waiting import wait_until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.health.text import dead_letter_routes as descriptions
+from brokers.findings.health.text import dead_letter_routes as descriptions
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail

@@ -5,16 +5,16 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.lag import state
-from brokers.lag.queue_trends import QueuePoll, QueueTrends
 from brokers.messages.facts import fetch_queue_info
+from brokers.metrics.lag import state
+from brokers.metrics.lag.queue_trends import QueuePoll, QueueTrends
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters import DeadLetterSettings, is_named_like_dead_letter_queue
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.queues.state_names import State
 from dashboard.common.queues.states import determine_queue_state
-from tests.brokers.collect.conftest import Poll, load_detail, read, register
+from tests.brokers.polling.conftest import Poll, load_detail, read, register
 from tests.messages.dead_letters.topologies import build_binding, exchange, find_routes, sources
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.brokers import TestBroker

@@ -7,10 +7,10 @@ from typing import Any
 import pika
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters import DeadLetterSettings
 from brokers.rabbitmq.structs import Binding
-from brokers.series.metrics import Kind
-from tests.brokers.collect.conftest import Poll, load_detail, read, register, tick
+from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import (
     BEHIND_RETRY,
     CAUGHT_BY_POLICY,

@@ -11,12 +11,12 @@ import numpy as np
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
+from brokers.core.clock import now_ms
 from brokers.metrics import collected
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.read import SeriesByObject
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.read import SeriesByObject
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.lists.page import build_list_page

@@ -10,9 +10,9 @@ import msgspec
 import pika
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from tests.support.brokers import TestBroker
 from tests.support.messages import Shop, register_test_broker
 

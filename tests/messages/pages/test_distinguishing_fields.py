@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields
 

@@ -7,9 +7,9 @@ import json
 from dataclasses import replace
 from typing import Any
 
-from brokers.content.masking.rules import MASK, Rules
-from brokers.content.settings import ContentSettings
-from brokers.messages.content import ContentReader
+from brokers.messages.content.masking.rules import MASK, Rules
+from brokers.messages.content.reading import ContentReader
+from brokers.messages.content.settings import ContentSettings
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.jobs import services as jobs
 from brokers.messages import facts
 from brokers.messages.models import ArchivedMessage, QueueHold

@@ -8,9 +8,9 @@ import json
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.content.models import MaskingRule
 from brokers.jobs.models import Job
 from brokers.messages import archiving, safety_copies
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans.archive import list_archives

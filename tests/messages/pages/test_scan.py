@@ -6,7 +6,7 @@ import pytest
 
 from brokers.messages import groups
 from brokers.messages import scan as scanning
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.peek_planning import QueueProperties, build_peek_plan
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.messages.scan import (

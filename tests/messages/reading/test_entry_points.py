@@ -5,8 +5,8 @@ import json
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.models import ArchivedMessage
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.cli.test_remote import warren  # noqa: F401 - a fixture

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.queue_lock import release_abandoned_locks
 from brokers.messages.read_decision import decide_read
 from brokers.rabbitmq.structs import Policy

@@ -5,9 +5,9 @@ import sys
 import pika
 import pytest
 
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.models import MemoryReservation
 from brokers.messages.peeking import peek_queue
-from brokers.text.queue_links import build_dead_letters_url
 from dashboard.accounts.models import Role
 from tests.messages.pages.conftest import register_queue
 from tests.support.builders import make_user

@@ -7,7 +7,7 @@ import pika
 import pytest
 from django.core.management import CommandError, call_command
 
-import brokers.clock
+import brokers.core.clock
 from brokers.jobs.models import Job
 from brokers.messages.replay.watch.follow_up import run_due_checks
 from dashboard.accounts.models import AuditEntry
@@ -187,7 +187,7 @@ def test_an_interrupted_command_leaves_the_replay_running(watched_broker, vhost,
         raise KeyboardInterrupt
 
     # Replace only the command's own reference: an interrupt in any other sleep would end the test run.
-    monkeypatch.setattr("dashboard.management.commands.replay.clock", Mock(wraps=brokers.clock, sleep=interrupt))
+    monkeypatch.setattr("dashboard.management.commands.replay.clock", Mock(wraps=brokers.core.clock, sleep=interrupt))
     with pytest.raises(SystemExit) as ended:
         call_command("replay", "shop", vhost, "dead")
     assert ended.value.code == 130

@@ -8,8 +8,8 @@ from urllib.parse import parse_qs, urlsplit
 import pika
 import pytest
 
-from brokers.content.models import SavedHeaderEdit
 from brokers.jobs.models import Job
+from brokers.messages.content.models import SavedHeaderEdit
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.messages.pages.conftest import register_queue
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog

@@ -12,8 +12,8 @@ import pytest
 from django.db import OperationalError
 from django.test import Client
 
-from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.replay import doubt_log, ledger, mover, run
 from brokers.messages.replay.batch_publisher import BatchPublisher

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from brokers.lag.pauses import FIRST_GRACE_S
+from brokers.metrics.lag.pauses import FIRST_GRACE_S
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer

@@ -12,9 +12,9 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job, JobAttachment
 from brokers.messages import archiving, reader
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.models import ArchivedMessage, ReplayEdit, Scan
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker

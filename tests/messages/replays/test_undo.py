@@ -2,13 +2,13 @@
 
 import pytest
 
-from brokers import clock
-from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.space import count_messages_by_queue, update_settings
 from brokers.messages.archive_notes import ArchiveNote, Doubt
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchiveSegment, FailureGroup
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.spec import Target

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from brokers.content.models import MaskingRule
+from brokers.messages.content.models import MaskingRule
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client

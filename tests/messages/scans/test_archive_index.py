@@ -10,11 +10,11 @@ import msgspec
 import pika
 import pytest
 
-from brokers import clock
-from brokers.content.models import FailureMapping, MaskingRule
+from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archive_storage import get_stored_messages, insert_messages
+from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, store

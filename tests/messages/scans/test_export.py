@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages import archiving
+from brokers.messages.content.decoding.values import MAX_BYTES
 from dashboard.accounts.models import AuditEntry
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.pages import Page

@@ -7,12 +7,12 @@ import json
 import pytest
 
 from brokers.messages import archiving
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target
 from dashboard.accounts.models import Role
-from tests.brokers.libraries.samples import Sample, build_deaths
 from tests.brokers.messages.test_messages_api import call, shop
+from tests.brokers.rabbitmq.libraries.samples import Sample, build_deaths
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.archive import find_ids
 from tests.support.builders import make_user

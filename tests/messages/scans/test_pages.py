@@ -10,8 +10,8 @@ from django.test import Client
 
 from brokers.messages.models import Scan
 from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.dead_letters.conftest import build_dead_letter_queue

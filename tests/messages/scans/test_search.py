@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.content.models import MaskingRule
 from brokers.messages import archiving
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scans.selection import Selection, select_messages
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.messages.dead_letters.conftest import build_dead_letter_queue
 from tests.messages.pages.test_queue_page import build_queue_url, client_of

@@ -10,9 +10,9 @@ from cryptography.fernet import Fernet
 from django.core.management import call_command
 from pytest_django import Settings
 
-from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs import worker
 from brokers.jobs.models import Job
+from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.models import FailureGroup, Scan, ScanChunk, ScanGroup
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, store

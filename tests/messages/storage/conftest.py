@@ -2,7 +2,7 @@ from collections.abc import Callable
 
 import pytest
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.archive import upkeep
 from brokers.registry.models import Broker
 from tests.support.builders import make_broker

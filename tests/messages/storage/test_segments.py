@@ -11,8 +11,7 @@ from django.core.management import call_command
 from django.db import OperationalError, connection, transaction
 from django.test.utils import CaptureQueriesContext
 
-from brokers import clock
-from brokers.collect.disk import DiskSpace
+from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.archive import compaction, conversion, segments, space, upkeep
@@ -21,6 +20,7 @@ from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec
+from brokers.polling.disk import DiskSpace
 from dashboard.accounts.models import Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from dashboard.messages.queries.storage import load_storage_status

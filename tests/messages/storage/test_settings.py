@@ -9,7 +9,7 @@ import pytest
 from django.apps import apps
 from django.db import connection
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import safety_copies
 from brokers.messages.archive import space
 from brokers.messages.models import Place

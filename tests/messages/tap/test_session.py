@@ -10,12 +10,12 @@ from dataclasses import replace
 import cbor2
 import pytest
 
-from brokers.clock import now_ms
-from brokers.content.models import DecodingRule, MaskingRule
-from brokers.detection.clients.drop_counts import Traffic, attribute_drops
+from brokers.core.clock import now_ms
+from brokers.messages.content.models import DecodingRule, MaskingRule
 from brokers.messages.models import TapSlot
 from brokers.messages.tap import consumer, running
 from brokers.messages.tap.slots import MAX_TAPS, list_tapped_vhosts
+from brokers.problems.detection.clients.drop_counts import Traffic, attribute_drops
 from brokers.rabbitmq.definitions.document import read_definitions
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor

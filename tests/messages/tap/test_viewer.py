@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from brokers.clock import now_s
-from brokers.content.models import MaskingRule
+from brokers.core.clock import now_s
+from brokers.messages.content.models import MaskingRule
 from brokers.messages.tap.source import TapTarget
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts.audit import get_command_line_actor
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.django_db
 @pytest.fixture
 def session(clock, monkeypatch):
     clock.freeze(1_800_000_000_000)
-    monkeypatch.setattr("brokers.clock.monotonic", now_s)
+    monkeypatch.setattr("brokers.core.clock.monotonic", now_s)
     monkeypatch.setattr("dashboard.messages.actions.tap_feed._READ_S", 60)
     monkeypatch.setattr(tap_viewer, "MAX_LISTED", 30)
     actor = get_command_line_actor()

@@ -9,7 +9,7 @@ from django.test import Client
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user

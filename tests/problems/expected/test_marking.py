@@ -9,11 +9,11 @@ from django.core.management import call_command
 from msgspec.structs import replace
 
 from brokers.alerts.rules_file import RulesFileError
-from brokers.health.models import Expectation
-from brokers.problems.finding import Finding
-from brokers.problems.levels import suggest_upper_level
-from brokers.problems.models import Occurrence
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.health.models import Expectation
+from brokers.findings.levels import suggest_upper_level
+from brokers.findings.models import Occurrence
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.teams_file import dump_teams, read_teams
 from dashboard.accounts.models import AuditEntry

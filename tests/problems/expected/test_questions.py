@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.health.models import Expectation
-from brokers.problems.faults import ProblemIdentity
-from brokers.problems.finding import Finding
-from brokers.problems.models import Occurrence
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.faults import ProblemIdentity
+from brokers.findings.finding import Finding
+from brokers.findings.health.models import Expectation
+from brokers.findings.models import Occurrence
 from tests.support.detectors import store_findings
 from tests.support.pages import Page
 

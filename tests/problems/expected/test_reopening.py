@@ -7,10 +7,10 @@ import datetime as dt
 import pytest
 from msgspec.structs import replace
 
-from brokers.collect.models import PollState
-from brokers.health.models import Expectation, NewestOnly
-from brokers.problems.finding import Finding
-from brokers.severity import Severity
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.health.models import Expectation, NewestOnly
+from brokers.polling.models import PollState
 from dashboard.common.lists.page import build_list_page
 from dashboard.topology.lists.exchanges import EXCHANGES
 from tests.alerts.rows import make_rule

@@ -8,14 +8,14 @@ from typing import Any
 import msgspec
 import numpy as np
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.detection.detector import Context, Detector, Result
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue, Vhost
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.codec import Snapshot, Table
-from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
-from brokers.series.metrics import Kind
 from brokers.timeline.recorder import record_changes
 from tests.support.builders import make_broker
 from tests.support.clock import Clock

@@ -7,19 +7,19 @@ from itertools import product
 import numpy as np
 import pytest
 
-from brokers.clock import now_ms
-from brokers.health.analysis import is_reported_as_stuck
-from brokers.incidents.wording import describe_finding
-from brokers.lag.pace_store import save_learned_paces
-from brokers.lag.state import ConsumerState
-from brokers.problems.current import get_current_findings
+from brokers.access.usage.models import UsageState
+from brokers.access.usage.operations import UsageOperation
+from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
+from brokers.core.clock import now_ms
+from brokers.findings.current import get_current_findings
+from brokers.findings.health.analysis import is_reported_as_stuck
+from brokers.metrics.lag.pace_store import save_learned_paces
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.codec import Table
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.wording import describe_finding
 from brokers.registry.details import QueueDetail
-from brokers.series.codec import Table
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.usage.models import UsageState
-from brokers.usage.operations import UsageOperation
-from brokers.usage.store import ActivityBatch, ActivityKey, save_batch
 from tests.problems.support import store_poll
 from tests.support.builders import make_broker, snapshot_queue
 

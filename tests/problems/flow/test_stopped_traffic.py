@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from brokers.access.models import AccessChange
-from brokers.collect.models import BrokerEvent
-from brokers.detection.detectors.stopped_traffic import DETECTOR
-from brokers.problems.finding import Finding
+from brokers.access.usage.models import CoveredPeriod, UsageState
+from brokers.access.usage.operations import UsageOperation
+from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.polling.models import BrokerEvent
+from brokers.problems.detection.detectors.stopped_traffic import DETECTOR
 from brokers.rabbitmq.cluster import AuthAttempts
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Policy
-from brokers.severity import Severity
 from brokers.timeline.annotations.models import Annotation
-from brokers.usage.models import CoveredPeriod, UsageState
-from brokers.usage.operations import UsageOperation
-from brokers.usage.store import ActivityBatch, ActivityKey, save_batch
 from tests.problems.flow.shop import Shop
 from tests.support.detectors import store_findings
 

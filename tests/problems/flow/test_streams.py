@@ -5,19 +5,19 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.collect.models import PollState
-from brokers.collect.responses.streams import StreamReaderSummary, encode_stream_consumers
-from brokers.detection.detectors.streams import DETECTOR
-from brokers.lag.state import ConsumerState
-from brokers.lag.streams.columns import correct_consumer_states, find_stopped_readings
-from brokers.lag.streams.positions import StreamPositions, Subscription, update_positions
-from brokers.lag.work_hints import CODES, WorkHints
-from brokers.libraries.work_patterns import WorkPattern
-from brokers.problems.current import get_current_findings
+from brokers.findings.current import get_current_findings
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.streams.columns import correct_consumer_states, find_stopped_readings
+from brokers.metrics.lag.streams.positions import StreamPositions, Subscription, update_positions
+from brokers.metrics.lag.work_hints import CODES, WorkHints
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.polling.responses.streams import StreamReaderSummary, encode_stream_consumers
+from brokers.problems.detection.detectors.streams import DETECTOR
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Role
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue

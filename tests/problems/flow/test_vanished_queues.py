@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.collect.definitions.object_details import convert_definitions_to_object_details
-from brokers.detection.clients.drop_causes import Routing, read_vanished_queues
-from brokers.detection.detectors.links import DETECTOR
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.polling.definitions.object_details import convert_definitions_to_object_details
+from brokers.problems.detection.clients.drop_causes import Routing, read_vanished_queues
+from brokers.problems.detection.detectors.links import DETECTOR
 from brokers.rabbitmq.structs import Binding, Queue
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject
-from brokers.series.metrics import Kind
 from tests.problems.flow.shop import Shop
 from tests.support.builders import append_snapshot, snapshot_queue
 

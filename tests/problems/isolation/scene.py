@@ -5,18 +5,18 @@ from __future__ import annotations
 import threading
 
 from brokers.alerts.delivery import courier
-from brokers.auto_scans.models import AutoScanQueue
-from brokers.clock import now_ms
-from brokers.detection.after_poll import detect_after_poll
-from brokers.notifications.schedule import DELIVER, TRACK
-from brokers.periodic import parts
-from brokers.periodic.runner import is_task_due, run_task
-from brokers.periodic.watchdog import check_running_tasks
-from brokers.problems.models import Occurrence, SystemProblem
-from brokers.problems.system import list_system_problems
+from brokers.core.clock import now_ms
+from brokers.findings.models import Occurrence, SystemProblem
+from brokers.findings.system import list_system_problems
+from brokers.jobs.periodic import parts
+from brokers.jobs.periodic.runner import is_task_due, run_task
+from brokers.jobs.periodic.watchdog import check_running_tasks
+from brokers.messages.auto_scans.models import AutoScanQueue
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.signals import snapshot_stored
+from brokers.problems.detection.after_poll import detect_after_poll
+from brokers.problems.notifications.schedule import DELIVER, TRACK
 from brokers.registry.details import NodeDetail
-from brokers.series.metrics import Kind
-from brokers.series.signals import snapshot_stored
 from brokers.teams.models import Team
 from dashboard.problems.system.self_check import check_faults
 from dashboard.schedule import NOTIFY

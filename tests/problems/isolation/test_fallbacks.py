@@ -10,8 +10,8 @@ from brokers.alerts.channels.webhook import template
 from brokers.alerts.delivery import attempt_delivery
 from brokers.alerts.message import DETAILS_UNAVAILABLE, AlertedObject, Message
 from brokers.alerts.models import Alert, Rule
-from brokers.health import analysis, queues, summary
-from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.findings.health import analysis, queues, summary
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from dashboard.accounts.models import Role
 from tests.alerts.receivers import mail_receiver
 from tests.alerts.rows import NOW, make_rule, make_webhook
@@ -54,10 +54,10 @@ def test_other_detectors_notify_and_resolve_while_one_fails(clock, client, monke
 @pytest.mark.parametrize(
     ("function", "label"),
     [
-        ("brokers.health.queues.group_queues_by_consumer_problem", "Consumer check"),
-        ("brokers.health.broker_facts.get_latest_snapshot", "Latest metrics"),
-        ("brokers.health.broker_facts.get_broker_state", "Broker state"),
-        ("brokers.incidents.broker_problems.get_current_findings", "Detected problem list"),
+        ("brokers.findings.health.queues.group_queues_by_consumer_problem", "Consumer check"),
+        ("brokers.findings.health.broker_facts.get_latest_snapshot", "Latest metrics"),
+        ("brokers.findings.health.broker_facts.get_broker_state", "Broker state"),
+        ("brokers.problems.incidents.broker_problems.get_current_findings", "Detected problem list"),
     ],
 )
 def test_pages_do_not_claim_no_problems_while_a_check_fails(client, monkeypatch, function, label):

@@ -8,15 +8,15 @@ from unittest import mock
 import msgspec
 import numpy as np
 
-from brokers.detection.detector import Context
-from brokers.detection.detectors.limits import DETECTOR, inventory
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.detector import Context
+from brokers.problems.detection.detectors.limits import DETECTOR, inventory
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.cluster import LimitsInfo
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
-from brokers.series.metrics import Kind
 from tests.support.builders import make_broker
 
 START_MS = 1_800_000_000_000

@@ -5,14 +5,22 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from brokers import clock
 from brokers.alerts.links import get_problem_url
-from brokers.collect.models import PollState
-from brokers.detection.detectors.limits.state import DETECTOR_NAME, LimitKey, Resource, Scope, State, Totals, Usage
-from brokers.problems.finding import Finding
-from brokers.problems.models import DetectorRecord
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
+from brokers.core import clock
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.findings.models import DetectorRecord
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.problems.detection.detectors.limits.state import (
+    DETECTOR_NAME,
+    LimitKey,
+    Resource,
+    Scope,
+    State,
+    Totals,
+    Usage,
+)
 from dashboard.accounts.models import Role
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user

@@ -9,11 +9,11 @@ import pytest
 from pika.exceptions import AMQPError
 
 from brokers.access.change_detection import detect_access_changes
-from brokers.detection.detectors.limits import DETECTOR
-from brokers.detection.detectors.limits.state import State, Usage
-from brokers.problems.storage import load_detector_state
+from brokers.findings.storage import load_detector_state
+from brokers.problems.detection.detectors.limits import DETECTOR
+from brokers.problems.detection.detectors.limits.state import State, Usage
 from brokers.registry import services
-from tests.brokers.collect.conftest import read, register, tick
+from tests.brokers.polling.conftest import read, register, tick
 from tests.support.detectors import run_detector
 from tests.support.own_broker import run_production_broker
 from tests.support.waiting import wait_until

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from brokers.detection.detector import Detector, Result
-from brokers.lag.exits.readings import COUNTERS
+from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.series.metrics import DISCARDED, Kind
+from brokers.problems.detection.detector import Detector, Result
 from brokers.registry import slots
 from brokers.registry.details import QueueDetail, VhostDetail
-from brokers.series.metrics import DISCARDED, Kind
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.clock import Clock
 from tests.support.detectors import run_detector

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.detection.detectors import dead_letter_routes, discards
-from brokers.lag.state import ConsumerState
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.lag.state import ConsumerState
+from brokers.problems.detection.detectors import dead_letter_routes, discards
 from brokers.registry.details import QueueDetail, VhostDetail
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker
 from tests.support.builders import SnapshotObject, make_user

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.detection.detectors import unroutable
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.problems.detection.detectors import unroutable
 from brokers.rabbitmq.structs import Binding, Exchange, Queue, Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
-from brokers.series.metrics import Kind
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker

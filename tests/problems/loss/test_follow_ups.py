@@ -6,11 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.alerts.links import get_problem_url
-from brokers.detection.expectations.storage import replace_expectation
-from brokers.health.models import NewestOnly
-from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import Origin, build_expectation
-from brokers.problems.models import Occurrence
+from brokers.findings.current import get_current_findings
+from brokers.findings.expectations import Origin, build_expectation
+from brokers.findings.health.models import NewestOnly
+from brokers.findings.models import Occurrence
+from brokers.problems.detection.expectations.storage import replace_expectation
 from brokers.teams.models import Team
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.problems.current import get_current_findings
+from brokers.findings.current import get_current_findings
 from brokers.timeline.models import ObservedChange
 from tests.apps.scorecard.playback import play_recording
 from tests.problems.loss.workloads import record_losses

@@ -8,13 +8,13 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.lag.exits.losses import find_losses
-from brokers.lag.exits.readings import extract_reading
-from brokers.lag.exits.routes import build_exit_routes
+from brokers.metrics.lag.exits.losses import find_losses
+from brokers.metrics.lag.exits.readings import extract_reading
+from brokers.metrics.lag.exits.routes import build_exit_routes
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.registry.slots import KnownObject
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import DISCARDED, Kind
-from tests.brokers.health.worked_queue import Workload, iter_polls
+from tests.brokers.findings.worked_queue import Workload, iter_polls
 
 pytestmark = pytest.mark.slow
 

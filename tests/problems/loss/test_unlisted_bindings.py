@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from brokers.collect.definitions.fetch import BrokerDefinitions
-from brokers.detection.detectors import unroutable
-from brokers.lag.exits.readings import COUNTERS
+from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.problems.detection.detectors import unroutable
 from brokers.rabbitmq.structs import Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
-from brokers.series.metrics import Kind
 from brokers.timeline.recorder import record_changes
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.detectors import run_detector

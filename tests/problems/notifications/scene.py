@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from brokers.alerts.models import Channel
-from brokers.problems.finding import Finding
+from brokers.core.severity import Severity
+from brokers.findings.finding import Finding
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import save_object_details_and_deletions
-from brokers.series.metrics import Kind
-from brokers.severity import Severity
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.support.detectors import store_findings

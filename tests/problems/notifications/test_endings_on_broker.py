@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.clock import now_ms
-from brokers.problems.endings import End, find_endings
+from brokers.core.clock import now_ms
+from brokers.findings.endings import End, find_endings
 from tests.support.lag_run import poll_for, read_definitions, run_poll_now
 from tests.support.messages import register_test_broker
 

@@ -11,8 +11,8 @@ from brokers.alerts.channels.services import create_channel
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Notification, Recipient
 from brokers.alerts.silences import create_silence
+from brokers.core.severity import Severity
 from brokers.registry.selection import NameSelection
-from brokers.severity import Severity
 from dashboard import schedule
 from tests.alerts.receivers import Receiver, status
 from tests.alerts.rows import make_rule

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from brokers.alerts.links import get_problem_url
 from brokers.alerts.silences import create_silence
-from brokers.notifications.due_check import has_pending_notifications
-from brokers.problems.models import Occurrence
+from brokers.core.severity import Severity
+from brokers.findings.models import Occurrence
+from brokers.problems.notifications.due_check import has_pending_notifications
 from brokers.registry.selection import NameSelection
-from brokers.severity import Severity
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, build_finding, make_chat

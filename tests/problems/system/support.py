@@ -10,11 +10,11 @@ from typing import Any
 
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Channel
-from brokers.clock import now_ms
-from brokers.collect.models import PollState
-from brokers.periodic.parts import run_part, store_part_results
-from brokers.periodic.runner import run_task
-from brokers.problems.system import list_system_problems
+from brokers.core.clock import now_ms
+from brokers.findings.system import list_system_problems
+from brokers.jobs.periodic.parts import run_part, store_part_results
+from brokers.jobs.periodic.runner import run_task
+from brokers.polling.models import PollState
 from dashboard import schedule
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import make_webhook

@@ -12,8 +12,8 @@ from django.db import connection
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import send_test
 from brokers.alerts.models import Channel
-from brokers.clock import now_ms
-from brokers.notifications.compose import create_due_notifications
+from brokers.core.clock import now_ms
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.teams.models import Team
 from dashboard.problems.system.heartbeat import beat
 from tests.alerts.receivers import status

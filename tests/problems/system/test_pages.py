@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from brokers.clock import now, now_ms
-from brokers.problems.models import SystemProblem
+from brokers.core.clock import now, now_ms
+from brokers.findings.models import SystemProblem
 from dashboard.accounts import tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role
 from dashboard.accounts.rights import load_rights

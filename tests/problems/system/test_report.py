@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from brokers.alerts.models import Channel
-from brokers.clock import DAY_MS, now_ms
-from brokers.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
+from brokers.core.clock import DAY_MS, now_ms
+from brokers.jobs.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
 from dashboard import schedule
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.cluster.queries.status_page import build_status_page

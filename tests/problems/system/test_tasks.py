@@ -9,8 +9,8 @@ import pytest
 
 from brokers.alerts.channels import services
 from brokers.alerts.models import Channel, Rule
-from brokers.clock import now_ms
-from brokers.problems.models import SystemProblem
+from brokers.core.clock import now_ms
+from brokers.findings.models import SystemProblem
 from dashboard import schedule
 from dashboard.problems.system import self_check
 from dashboard.problems.system.heartbeat import beat

@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from brokers.metrics.series.latest_snapshot import LatestMetrics
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
-from brokers.series.latest_snapshot import LatestMetrics
 from dashboard.common.queues.arrays import BrokerQueues, QueueRows, build_queue_attribute_columns
 from dashboard.queues.lists.query import QueuesQuery
 from dashboard.queues.lists.select import filter_and_sort_queues

@@ -7,13 +7,13 @@ import datetime as dt
 import pytest
 
 from brokers.metrics.current_values import get_metric_value
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queues.queries.page import build_queue_page
-from tests.brokers.collect.conftest import Poll, load_directory, read, tick
+from tests.brokers.polling.conftest import Poll, load_directory, read, tick
 from tests.support.builders import make_broker, make_user
 from tests.support.played_cluster import simulated_cluster
 

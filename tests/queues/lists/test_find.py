@@ -7,10 +7,10 @@ import time
 import pytest
 from django.test import Client
 
+from brokers.core.text.queue_links import build_queue_url
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.core.name_match import MatchQuality, compute_name_match_quality

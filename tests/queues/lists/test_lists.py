@@ -8,7 +8,7 @@ import io
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights

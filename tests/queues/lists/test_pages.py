@@ -12,12 +12,12 @@ from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
-from brokers.collect.models import PollState
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_queue_list_url
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.text.queue_links import build_queue_list_url
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.core.time_zone import parse_time_zone

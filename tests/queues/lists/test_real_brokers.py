@@ -12,18 +12,18 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.clock import now_ms
-from brokers.collect import poll
+from brokers.core.clock import now_ms
+from brokers.core.text.formats import format_display_name
+from brokers.core.text.queue_links import build_queue_list_url, build_queue_url
+from brokers.polling import poll
 from brokers.registry.models import Broker
-from brokers.text.formats import format_display_name
-from brokers.text.queue_links import build_queue_list_url, build_queue_url
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.lists.page import build_list_page
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import read_html

@@ -11,10 +11,10 @@ import pytest
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.messages.unacked import HOW_TO_FREE
-from brokers.notifications.compose import create_due_notifications
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.common.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
 from dashboard.common.queues.state_names import Badge, State

@@ -17,7 +17,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.grant_labels import describe_grant
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.connections.queries.handles import hash_connection_name
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import read_html

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.health.queue_capacity import find_reached_length_limit
-from brokers.health.text.overflow import describe_full_queue, format_loss_rate
+from brokers.findings.health.queue_capacity import find_reached_length_limit
+from brokers.findings.health.text.overflow import describe_full_queue, format_loss_rate
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
 from dashboard.common.queues.definition import (

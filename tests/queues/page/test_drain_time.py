@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from brokers.lag.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 

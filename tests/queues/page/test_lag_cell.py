@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from brokers.lag.time_lag import LagSource
+from brokers.metrics.lag.time_lag import LagSource
 from dashboard.common.metrics.metric_cells import build_lag_cell, describe_lag_calculation
 from dashboard.queues.queries.metric_tiles import _describe_how_lag_was_measured
 from tests.support.cases import all_cases

@@ -6,7 +6,7 @@ import datetime as dt
 
 import numpy as np
 
-from brokers.series.read import Series
+from brokers.metrics.series.read import Series
 from dashboard.queues.queries.metric_tiles import describe_peak_of_ready_messages
 from tests.support.cases import all_cases
 

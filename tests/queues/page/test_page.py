@@ -14,13 +14,13 @@ from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
-from brokers.collect.models import PollState
-from brokers.collect.responses import streams
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
+from brokers.polling.models import PollState
+from brokers.polling.responses import streams
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot
 from dashboard.accounts.models import Role, User
 from dashboard.queues.queries import read_consumers_and_bindings
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue

@@ -12,12 +12,12 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.collect import poll
+from brokers.polling import poll
 from brokers.registry import services
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
-from tests.brokers.collect.conftest import register
+from tests.brokers.polling.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import read_html

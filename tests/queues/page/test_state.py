@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.lag.state import ConsumerState
+from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.read import Series
 from brokers.registry.details import QueueDetail
-from brokers.series.read import Series
 from dashboard.common.queues.states import determine_queue_state
 from dashboard.core.cell_markup import TONES
 from dashboard.queues.queries.state import (

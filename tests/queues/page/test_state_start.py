@@ -12,10 +12,10 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from brokers.lag.state import ConsumerState
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.read import SeriesByObject, read_metrics_by_object
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.queues.visible_queue import find_queue

@@ -7,10 +7,10 @@ from unittest import mock
 
 import pytest
 
-from brokers.clock import now_ms
+from brokers.core.clock import now_ms
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.metrics.facts import list_broker_states

@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 
 from django.test import Client
 
-from brokers import clock
+from brokers.core import clock
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Grant, User
 

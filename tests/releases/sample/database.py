@@ -13,7 +13,7 @@ from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.install.backup.rows import select_models_to_back_up
-from tests.brokers.series.histories import BEGIN
+from tests.brokers.metrics.series.histories import BEGIN
 from tests.install.backup.filling import fill_empty_tables
 from tests.releases.sample import credentials, encrypted, history
 from tests.support.builders import make_broker, make_user

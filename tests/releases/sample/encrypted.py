@@ -9,9 +9,9 @@ from allauth.mfa.models import Authenticator
 from allauth.mfa.recovery_codes.internal.auth import RecoveryCodes
 from allauth.mfa.totp.internal.auth import TOTP
 
-from brokers import clock
 from brokers.alerts.channels.services import create_channel, decrypt_settings
 from brokers.alerts.models import Channel
+from brokers.core import clock
 from brokers.jobs import uploads
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments

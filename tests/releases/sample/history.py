@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+from brokers.metrics.series import upkeep
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Span
+from brokers.metrics.series.read import SeriesByObject, read_series, read_series_by_object
+from brokers.metrics.series.retention import Retention, set_retention
+from brokers.metrics.series.top import find_top_objects
 from brokers.registry.models import Broker
-from brokers.series import upkeep
-from brokers.series.metrics import Kind
-from brokers.series.models import Span
-from brokers.series.read import SeriesByObject, read_series, read_series_by_object
-from brokers.series.retention import Retention, set_retention
-from brokers.series.top import find_top_objects
-from tests.brokers.series.histories import BEGIN, HOUR, METRICS, MINUTE, Rows, Written, samples_stored, walk
+from tests.brokers.metrics.series.histories import BEGIN, HOUR, METRICS, MINUTE, Rows, Written, samples_stored, walk
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 DAY = 24 * HOUR

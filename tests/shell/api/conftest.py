@@ -13,9 +13,9 @@ from django.http import HttpResponse
 from django.test import Client
 from jsonschema import Draft202012Validator
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry import details
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from dashboard.shell.api.openapi import build_openapi_document

@@ -10,7 +10,7 @@ import pytest
 
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Channel
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.histories import EVERY_MS, START, declare, poll
 from tests.shell.api.conftest import Api, make_api_client

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from brokers.collect.models import PollState
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import Api, fill, make_api_client

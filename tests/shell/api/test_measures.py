@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 import pytest
 
 from brokers.metrics.registry import list_metrics
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from tests.shell.api.conftest import Api, check_problem
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 from tests.support.cases import all_cases

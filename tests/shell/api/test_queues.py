@@ -9,11 +9,11 @@ import pytest
 from asgiref.sync import sync_to_async
 from django.test import AsyncClient, RequestFactory
 
-from brokers.collect.models import PollState
-from brokers.collect.responses import streams
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.polling.responses import streams
 from brokers.registry import details
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from dashboard.common.api.lists import get_sort_fields

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.metrics.series.retention import Retention, get_broker_retention
 from brokers.registry.models import Broker
-from brokers.series.retention import Retention, get_broker_retention
 from dashboard.accounts.models import AuditEntry, Role
 from tests.cluster.pages.test_retention import shop
 from tests.shell.api.conftest import Api, check_problem, make_api_client

@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 
 import pytest
 
+from brokers.core.units.times import parse_time_ms
 from brokers.metrics.registry import Form, list_metrics
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
-from brokers.units.times import parse_time_ms
 from tests.shell.api.conftest import Api, check_problem, fill
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 from tests.support.cases import all_cases

@@ -16,8 +16,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from brokers.metrics.read import SeriesByObject
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.api import streaming
 from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.accounts.models import Grant, Role

@@ -9,10 +9,10 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from brokers.clock import now_ms
-from brokers.lag.state import ConsumerState
+from brokers.core.clock import now_ms
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.queries import series
 from dashboard.core.batch import LARGE, Batch, run_query_or_reuse_stale_result

@@ -15,8 +15,8 @@ import pytest
 import requests
 from playwright.sync_api import BrowserContext, Page, expect
 
-from brokers.series.codec import decode_snapshot
-from brokers.series.metrics import Kind
+from brokers.metrics.series.codec import decode_snapshot
+from brokers.metrics.series.metrics import Kind
 from tests.shell.live.switch import Switch
 from tests.shell.live.test_page import HIDE
 from tests.support.brokers import TestBroker

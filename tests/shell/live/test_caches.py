@@ -10,13 +10,13 @@ from zoneinfo import ZoneInfo
 import numpy as np
 import pytest
 
-from brokers.clock import now_ms
-from brokers.health.outcomes import compute_outcomes, get_queue_outcomes, load_exit_history
-from brokers.lag.state import ConsumerState
+from brokers.core.clock import now_ms
+from brokers.findings.health.outcomes import compute_outcomes, get_queue_outcomes, load_exit_history
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.read import Series
 from brokers.registry.details import QueueDetail
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.series.metrics import Kind
-from brokers.series.read import Series
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.queries.packed_series import pack_series
 from dashboard.common.lists.cell_cache import MAX_CELLS, CellCache

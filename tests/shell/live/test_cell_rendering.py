@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from playwright.sync_api import Page
 
-from brokers.text import formats
+from brokers.core.text import formats
 from dashboard.common.metrics.tags import live
 from dashboard.core.cell_markup import TONES
 from dashboard.core.cells import Cell, Cells, SparklinePaths

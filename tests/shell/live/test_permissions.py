@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from asgiref.sync import sync_to_async
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.shell.live import socket as live
 from tests.shell.live.client import Socket, make_session_client, open_socket

@@ -12,8 +12,8 @@ from asgiref.sync import sync_to_async
 from channels.security.websocket import OriginValidator
 from django.db import OperationalError, transaction
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.asgi import list_allowed_websocket_origins
 from dashboard.core.cells import Cell, View

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail, NodeDetail
 from brokers.registry.models import Broker
-from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.core.cells import Cell, View

@@ -10,10 +10,10 @@ from asgiref.sync import sync_to_async
 from django.db import OperationalError, transaction
 from pytest_django import DjangoAssertNumQueries
 
-from brokers.collect.models import BrokerEvent, PollState
 from brokers.jobs import services as jobs
-from brokers.series.metrics import Kind
-from brokers.series.models import Snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
+from brokers.polling.models import BrokerEvent, PollState
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import increment_epoch
 from dashboard.shell.live import snapshot_watcher as watcher_module

@@ -9,8 +9,8 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.series.codec import Snapshot, Table
-from brokers.series.metrics import Kind
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.metrics import Kind
 
 START_MS = 1_700_000_400_000  # a whole hour
 POLL_MS = 10_000

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import numpy as np
 from django.db import connection
 
-from brokers.series.levels import Level
-from brokers.series.metrics import SELDOM, Kind
-from brokers.series.models import Snapshot
-from brokers.series.read import SeriesByObject, read_series_by_object
-from brokers.series.spans import list_history_periods
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import SELDOM, Kind
+from brokers.metrics.series.models import Snapshot
+from brokers.metrics.series.read import SeriesByObject, read_series_by_object
+from brokers.metrics.series.spans import list_history_periods
 from tests.soak.durability import figures
 from tests.soak.durability.ledger import Ledger
 from tests.soak.durability.rolled import verify_rollups

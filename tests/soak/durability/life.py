@@ -17,14 +17,14 @@ from typing import Any
 import psycopg
 from django.db import DatabaseError, InterfaceError, connection
 
-from brokers.clock import now_ms
-from brokers.collect import poll
-from brokers.collect.claims import claim_poll
-from brokers.collect.models import PollState
-from brokers.series import store
-from brokers.series.codec import Snapshot
-from brokers.series.models import Snapshot as StoredSnapshot
-from brokers.series.store import save_snapshot
+from brokers.core.clock import now_ms
+from brokers.metrics.series import store
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.metrics.series.store import save_snapshot
+from brokers.polling import poll
+from brokers.polling.claims import claim_poll
+from brokers.polling.models import PollState
 from tests.soak.durability import figures
 from tests.soak.durability.ledger import send_to_parent
 

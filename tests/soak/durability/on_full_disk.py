@@ -33,12 +33,12 @@ def _run_on_full_disk(place: Path) -> dict[str, object]:
     from django.core.management import call_command
     from django.db import OperationalError, connection
 
-    from brokers.disk_full import is_disk_full
-    from brokers.periodic.runner import run_task
+    from brokers.core.disk_full import is_disk_full
+    from brokers.jobs.periodic.runner import run_task
+    from brokers.metrics.series import upkeep
+    from brokers.metrics.series.models import Snapshot, Span
+    from brokers.metrics.series.store import save_snapshot
     from brokers.registry.models import Broker
-    from brokers.series import upkeep
-    from brokers.series.models import Snapshot, Span
-    from brokers.series.store import save_snapshot
     from dashboard.schedule import HISTORY
     from tests.soak.durability import figures
     from tests.soak.durability.judge import verify_storage
@@ -59,7 +59,7 @@ def _run_on_full_disk(place: Path) -> dict[str, object]:
     while Snapshot.objects.count() > _POLLS // 4 and tries < 60:
         tries += 1
         try:
-            # Real polling stops much earlier (brokers.collect.disk), so it must not use the space that compaction
+            # Real polling stops much earlier (brokers.polling.disk), so it must not use the space that compaction
             # needs.
             if not refused["append"]:
                 save_snapshot(broker_id, figures.build_snapshot(poll), figures.POLL_MS)

@@ -7,10 +7,10 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.series.history import open_history_at_resolution
-from brokers.series.levels import ROLLED, Level
-from brokers.series.metrics import Kind
-from brokers.series.spans import list_history_periods
+from brokers.metrics.series.history import open_history_at_resolution
+from brokers.metrics.series.levels import ROLLED, Level
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.spans import list_history_periods
 from tests.soak.durability import figures
 
 _EVER_MS = 2**62

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from brokers.series import compact, merge, rollup, upkeep
-from brokers.series.snapshots import HistoryMovedError
-from brokers.series.spans import WindowConflictError
+from brokers.metrics.series import compact, merge, rollup, upkeep
+from brokers.metrics.series.snapshots import HistoryMovedError
+from brokers.metrics.series.spans import WindowConflictError
 
 _PHASES: dict[object, str] = {
     compact.compact_snapshots_in_time_window: "compact",

@@ -15,7 +15,7 @@ from brokers.rabbitmq.links import (
 )
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
-from tests.brokers.collect.conftest import Poll, register
+from tests.brokers.polling.conftest import Poll, register
 from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

@@ -9,7 +9,7 @@ import pytest
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
-from tests.brokers.collect.conftest import Poll
+from tests.brokers.polling.conftest import Poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import Page, signed_in

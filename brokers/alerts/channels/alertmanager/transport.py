@@ -16,11 +16,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 
-from brokers import clock
 from brokers.alerts.channels.alertmanager.settings import Alertmanager
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.message import AlertedObject, Message
+from brokers.core import clock
 from brokers.rabbitmq.endpoint import format_host_port
 
 logger = logging.getLogger(__name__)

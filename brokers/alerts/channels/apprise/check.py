@@ -11,7 +11,7 @@ from brokers.alerts.channels.apprise.settings import Service
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.connection_check import get_proxy_advice
 from brokers.alerts.channels.outgoing import CONNECT_S
-from brokers.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.rabbitmq.network_errors import translate_network_error
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import requests
 
-from brokers.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
 
 # Apprise copies the context to its worker threads.
 _responses: ContextVar[list[requests.Response | ProxyError]] = ContextVar("apprise_responses")

@@ -12,7 +12,6 @@ from urllib.parse import quote
 
 import requests
 
-from brokers import clock
 from brokers.alerts.channels.apprise.responses import record_responses
 from brokers.alerts.channels.apprise.services import (
     build_apprise_client,
@@ -25,8 +24,9 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.alerts.message import Message
 from brokers.alerts.shortening import iter_shorter_texts
-from brokers.outbound_proxy.adapter import ProxyError, ProxySession
-from brokers.periodic.parts import run_part
+from brokers.core import clock
+from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.jobs.periodic.parts import run_part
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 # A request takes up to 8 s, and a notification's lease lasts 20 s.

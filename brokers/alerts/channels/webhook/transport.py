@@ -5,12 +5,12 @@ from __future__ import annotations
 import hmac
 import json
 
-from brokers import clock
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.channels.webhook.settings import Webhook
 from brokers.alerts.channels.webhook.template import build_default_payload, render_body
 from brokers.alerts.message import Message
-from brokers.periodic.parts import run_part
+from brokers.core import clock
+from brokers.jobs.periodic.parts import run_part
 
 
 def send_webhook(webhook: Webhook, message: Message, key: str) -> str:

@@ -7,10 +7,9 @@ from functools import partial
 
 from django.db import transaction
 
-from brokers import clock
-from brokers.auto_scans.collected import get_collected_queues, request_collecting
+from brokers.core import clock
 from brokers.jobs.models import ACTIVE, Job
-from brokers.libraries import may_drop_headers, read_message
+from brokers.messages.auto_scans.collected import get_collected_queues, request_collecting
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.replay.watch.repeat_failures import SentMessages, record_failures, update_failure_counts
@@ -19,6 +18,7 @@ from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch, load_watch
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.deaths import SENT_BY
+from brokers.rabbitmq.libraries import may_drop_headers, read_message
 
 # If no message is collected for this long while some are waiting, the queue is treated like any other.
 STALLED_MS = 20_000

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from copy import copy
 from typing import Final
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.replay.watch.protection import TRIAL, FailureWindow
 from brokers.messages.replay.watch.state import Watch
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass, field, replace
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import peeking
 from brokers.messages.read_decision import PeekRefusedError, ReadDecision, decide_read
 from brokers.messages.replay.watch.repeat_failures import (

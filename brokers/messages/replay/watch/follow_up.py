@@ -8,8 +8,9 @@ from functools import partial
 
 from django.db.models import QuerySet
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import ACTIVE, Job
+from brokers.jobs.periodic.parts import run_part
 from brokers.jobs.services import BusyError
 from brokers.messages.replay import disk_write
 from brokers.messages.replay.crash_loss import detect_possible_loss
@@ -23,7 +24,6 @@ from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import Watch, load_watch
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.store import find_latest_scan
-from brokers.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from brokers import clock
-from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
+from brokers.messages.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.replay.batch import ReplayMessage
 from brokers.messages.replay.crash_loss import can_lose_dead_letters
 from brokers.messages.replay.routes import Route

@@ -6,7 +6,7 @@ import math
 
 from django.db.models import Q
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages import facts
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes

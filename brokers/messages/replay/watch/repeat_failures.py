@@ -7,10 +7,8 @@ from functools import cached_property
 
 from django.db.models import Count, Q
 
-from brokers import clock
+from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.libraries import may_drop_headers, read_message
-from brokers.libraries.failures import hash_body_id
 from brokers.messages.identity import hash_message
 from brokers.messages.models import RepeatFailure
 from brokers.messages.replay import ledger
@@ -23,6 +21,8 @@ from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watc
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import FAILED_IN, SENT_BY
+from brokers.rabbitmq.libraries import may_drop_headers, read_message
+from brokers.rabbitmq.libraries.failures import hash_body_id
 
 _MAX_ID_BYTES = 64
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.clock import DAY_MS
+from brokers.core.clock import DAY_MS
 from brokers.messages.unacked import STATS_LAG_S
 
 STATS_LAG_MS: Final = int(STATS_LAG_S * 1000)

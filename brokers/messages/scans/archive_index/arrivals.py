@@ -12,7 +12,7 @@ from zlib import crc32
 import msgspec
 import numpy as np
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.scans.analysis import ANALYZED_COLUMNS, get_error_kind, has_room_for_group
 from brokers.messages.scans.archive_index.editor import IndexEditor
 from brokers.messages.scans.archive_index.layout import ARCHIVE_RECORD, Block, BlockRows, IndexedGroup, TextState

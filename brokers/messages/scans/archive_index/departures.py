@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 from django.db.models import Count, F, QuerySet, Sum
 
-from brokers.clock import HOUR_MS
+from brokers.core.clock import HOUR_MS
 from brokers.messages.models import EXPIRY, ArchivedMessage, FailureGroup, GroupEvent, Place
 from brokers.messages.scans.archive_index.editor import IndexEditor
 from brokers.messages.scans.archive_index.layout import Block, TextState

@@ -11,7 +11,7 @@ from django.db.models import F, Sum
 from django.db.models.functions import Length
 from numpy.typing import NDArray
 
-from brokers import clock
+from brokers.core import clock
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.archive_index.changes import get_archive_scans

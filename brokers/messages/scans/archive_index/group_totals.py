@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from brokers.messages.content import ContentReader
+from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ScanGroup
 from brokers.messages.scans import store
 from brokers.messages.scans.archive_index.editor import IndexEditor

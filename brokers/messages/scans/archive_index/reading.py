@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 
 from django.db.models import QuerySet
 
-from brokers.content.decoding.values import MAX_BYTES
-from brokers.large_tables import Unindexed
+from brokers.core.large_tables import Unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Place, Scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage

@@ -8,10 +8,10 @@ from typing import Final
 from django.db import transaction
 from django.db.models import Max
 
-from brokers.auto_scans.collected import get_collected_queues
 from brokers.jobs.models import Job
 from brokers.messages.archive.group_keys import save_missing_group_keys
-from brokers.messages.content import load_content_reader
+from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.scans.analysis import has_room_for_group
 from brokers.messages.scans.archive_index.arrivals import Analyzer

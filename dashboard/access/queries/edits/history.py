@@ -12,9 +12,9 @@ from django.db.models import F, Q
 from brokers.access import history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
-from brokers.nul_characters import remove_nul_characters
+from brokers.core.nul_characters import remove_nul_characters
+from brokers.core.text import formats
 from brokers.registry.models import Broker
-from brokers.text import formats
 from dashboard.common.permission_changes import ChangeDescription, describe_change
 from dashboard.core.time_range.period import Period
 

@@ -14,8 +14,8 @@ from brokers.access.plans.drafts import PlanPreview
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
 from brokers.access.records import Key, RecordKind
-from brokers.severity import Severity
-from brokers.units.plurals import format_count_with_noun
+from brokers.core.severity import Severity
+from brokers.core.units.plurals import format_count_with_noun
 from dashboard.access.queries.markup import render_quoted_text_as_code
 from dashboard.common.permission_changes import ChangeDescription, describe_change
 

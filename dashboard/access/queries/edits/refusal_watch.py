@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from brokers import clock
 from brokers.access.models import Plan
 from brokers.access.trials.lifecycle import can_run_as_trial
+from brokers.access.usage.coverage import get_data_source_start_ms
+from brokers.access.usage.operations import UsageSource
 from brokers.alerts.models import Channel
-from brokers.severity import Severity
+from brokers.core import clock
+from brokers.core.severity import Severity
+from brokers.core.text.wording import join_as_english_list
 from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
-from brokers.text.wording import join_as_english_list
-from brokers.usage.coverage import get_data_source_start_ms
-from brokers.usage.operations import UsageSource
 
 
 class RefusalWatch(NamedTuple):

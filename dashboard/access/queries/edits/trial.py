@@ -11,8 +11,8 @@ from django.shortcuts import get_object_or_404
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import is_plan_outdated, select_running_trials
 from brokers.access.trials.results import TrialRefusal, TrialResults, read_trial_results
+from brokers.access.usage.operations import UsageOperation
 from brokers.registry.models import Broker
-from brokers.usage.operations import UsageOperation
 from dashboard.access.queries.edits.trial_limits import TrialLimit, list_trial_limits
 
 MOST_REFUSALS: Final = 200

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from brokers import clock
 from brokers.access.models import Trial
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.records import RecordKind
 from brokers.access.trials.results import TrialResults
-from brokers.libraries.generated_names import vary_generated_name
+from brokers.access.usage.coverage import read_coverage
+from brokers.access.usage.evidence import read_activity_per_user_and_vhost
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import UsageOperation, UsageSource
+from brokers.core import clock
+from brokers.core.text import formats
+from brokers.core.text.wording import format_truncated_list
+from brokers.rabbitmq.libraries.generated_names import vary_generated_name
 from brokers.rabbitmq.permissions.expression import parse_version
-from brokers.text import formats
-from brokers.text.wording import format_truncated_list
-from brokers.usage.coverage import read_coverage
-from brokers.usage.evidence import read_activity_per_user_and_vhost
-from brokers.usage.models import Observation
-from brokers.usage.operations import UsageOperation, UsageSource
 
 
 class TrialLimit(NamedTuple):

@@ -7,7 +7,7 @@ from typing import Final
 from django.http import Http404
 
 from brokers.access.auth_backends import list_external_auth_backends
-from brokers.reviews.models import Review
+from brokers.access.reviews.models import Review
 from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.reviews.report import Report, build_report, decode_stored_report
 from dashboard.access.queries.reviews.report_members import NOT_RECORDED, encode_current_members

@@ -13,7 +13,6 @@ from typing import Final
 import msgspec
 from django.db.models import Q
 
-from brokers import clock
 from brokers.access.analysis.fixes import get_finding_vhosts
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.history import get_record_key
@@ -22,10 +21,11 @@ from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.plans.regressions import find_clients_broken_by_steps, find_recent_steps_that_reduced_access
 from brokers.access.queue_facts import load_queue_facts
 from brokers.access.records import Change
+from brokers.access.reviews.models import Entry, Review
+from brokers.access.reviews.snapshot import AccessSnapshot, Coverage
+from brokers.access.suggestions.limits import RECOMMENDED_AFTER_DAYS
+from brokers.core import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
-from brokers.reviews.models import Entry, Review
-from brokers.reviews.snapshot import AccessSnapshot, Coverage
-from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS
 from dashboard.access.queries.edits.history import OUTSIDE
 from dashboard.access.queries.findings import TITLES, WHY, split_open_and_accepted_findings
 from dashboard.access.queries.reviews.report_abilities import VhostAbilities

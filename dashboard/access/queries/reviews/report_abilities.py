@@ -8,11 +8,11 @@ from typing import Final
 
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import list_matching_built_in_exchanges
+from brokers.core.text.wording import format_quantity, format_truncated_list, join_as_english_list
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.permissions.reach import NameSet, matches_every_name
-from brokers.text.wording import format_quantity, format_truncated_list, join_as_english_list
 
 _VERBS: Final = (
     ("queue", "read", ("read", "purge")),

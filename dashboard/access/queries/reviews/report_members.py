@@ -13,8 +13,8 @@ import msgspec
 
 from brokers.access.analysis.levels import MatchLevel, classify_permission_regex
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.reviews.models import Review
 from brokers.rabbitmq.permissions.expression import Engine
-from brokers.reviews.models import Review
 from dashboard.access.queries.through_warren import (
     EDIT_PERMISSIONS,
     MEMBERS_HIDDEN,

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.access.queue_findings import OTHER_QUEUES
-from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
-from brokers.reviews.snapshot import Coverage
-from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS, UNUSED_AFTER_DAYS
-from brokers.text.wording import format_quantity, format_truncated_list, join_as_english_list
+from brokers.access.reviews.snapshot import Coverage
+from brokers.access.suggestions.limits import RECOMMENDED_AFTER_DAYS, UNUSED_AFTER_DAYS
+from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.core.text.wording import format_quantity, format_truncated_list, join_as_english_list
 from dashboard.access.queries.reviews.report import Report, ReportFinding
 from dashboard.access.queries.through_warren import WarrenAccess
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.access.analysis.levels import PERMISSIONS, MatchLevel, classify_permission_regex
+from brokers.access.reviews.snapshot import AccessSnapshot, Coverage, OperationUsage
+from brokers.access.suggestions.limits import LIMITS, RECOMMENDED_AFTER_DAYS, RISKS, TENTATIVE
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity, format_truncated_list
 from brokers.rabbitmq.permissions.expression import Engine
-from brokers.reviews.snapshot import AccessSnapshot, Coverage, OperationUsage
-from brokers.suggestions.limits import LIMITS, RECOMMENDED_AFTER_DAYS, RISKS, TENTATIVE
-from brokers.text import formats
-from brokers.text.wording import format_quantity, format_truncated_list
 
 _VERBS: Final = {
     "declare": "Declared",

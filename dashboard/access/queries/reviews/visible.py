@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from django.db.models import Count, Q, QuerySet
 from django.http import Http404
 
+from brokers.access.reviews.models import Decision, Entry, Review
 from brokers.registry.models import Broker
-from brokers.reviews.models import Decision, Entry, Review
 from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.guards import RefusedError, describe_missing_role, get_broker_or_404
 from dashboard.accounts.rights import Rights, Role

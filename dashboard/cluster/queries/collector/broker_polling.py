@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.collect.collector_health import build_collector_health
-from brokers.collect.models import PollState
-from brokers.collect.pacing.last_readings import LastFetches, MetricGroupFetch
-from brokers.collect.pacing.poll_schedule import Tier
-from brokers.collect.state import is_data_late
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import RATES, Kind
-from brokers.text import formats
+from brokers.core.text import formats
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import RATES, Kind
+from brokers.polling.collector_health import build_collector_health
+from brokers.polling.models import PollState
+from brokers.polling.pacing.last_readings import LastFetches, MetricGroupFetch
+from brokers.polling.pacing.poll_schedule import Tier
+from brokers.polling.state import is_data_late
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells
 

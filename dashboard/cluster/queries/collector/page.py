@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from brokers.collect import clock_reset
-from brokers.collect.models import PollState
-from brokers.collect.state import BrokerState, Condition, get_broker_state
+from brokers.core.text import formats
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.polling import clock_reset
+from brokers.polling.models import PollState
+from brokers.polling.state import BrokerState, Condition, get_broker_state
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.text import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import PollingSummary, build_polling_summary
 from dashboard.common.process_checks.redis_status import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.definitions.comparison import Comparison, Status
 from brokers.rabbitmq.errors import truncate_as_single_line
-from brokers.units.plurals import format_count_with_noun
 
 _MARKS: Final = {Status.CONFLICT: "!", Status.NEW: "+", Status.CHANGED: "~", Status.EXTRA: "-"}
 _MAX_LINE: Final = 2000

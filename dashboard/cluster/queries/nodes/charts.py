@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from django.urls import reverse
 
-from brokers.series.metrics import Kind
-from brokers.units.plurals import pluralize
+from brokers.core.units.plurals import pluralize
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries
 from dashboard.charts.plots.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
 from dashboard.charts.queries.cards import (

@@ -6,13 +6,13 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from brokers.core.text import formats
 from brokers.rabbitmq.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import FeatureFlag, Listener, Node
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.models import Broker
-from brokers.text import formats
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,10 +10,10 @@ from urllib.parse import urlencode
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.findings.current import get_current_findings
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import get_metric_definition
-from brokers.problems.current import get_current_findings
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.queries.page import build_chart_page_url
 from dashboard.common.metrics import cell_builders

@@ -7,7 +7,7 @@ from collections import Counter
 import numpy as np
 
 from brokers.messages.models import QueueHold
-from brokers.series.metrics import Kind
+from brokers.metrics.series.metrics import Kind
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 

@@ -7,13 +7,13 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from brokers.health.summary import VhostHealth
-from brokers.incidents.problem import Problem
-from brokers.series.metrics import Kind
-from brokers.severity import RANKS, Severity
-from brokers.text import formats
-from brokers.text.queue_links import build_queue_list_url
-from brokers.text.wording import describe_redelivery_percentage, format_quantity
+from brokers.core.severity import RANKS, Severity
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_queue_list_url
+from brokers.core.text.wording import describe_redelivery_percentage, format_quantity
+from brokers.findings.health.summary import VhostHealth
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.problem import Problem
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
 from dashboard.cluster.queries.nodes.exchanges import ExchangeTable, build_exchange_table

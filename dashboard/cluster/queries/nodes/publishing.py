@@ -13,11 +13,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.collect.models import PollState
-from brokers.collect.responses.channels import Publisher, Publishers, decode_publishers
+from brokers.core.text import formats
 from brokers.metrics.registry import get_metric_definition
-from brokers.series.metrics import Kind
-from brokers.text import formats
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.polling.responses.channels import Publisher, Publishers, decode_publishers
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown

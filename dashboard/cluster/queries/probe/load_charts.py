@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from django.utils.text import slugify
 
-from brokers.probe.load.runs import LoadTestRun
+from brokers.cluster.probe.load.runs import LoadTestRun
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.standalone import StandaloneChart

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from brokers.probe.load.runs import LoadTestRun
-from brokers.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, LoadTestSettings
-from brokers.text import formats
-from brokers.text.wording import format_milliseconds
-from brokers.units.plurals import format_count_with_noun
+from brokers.cluster.probe.load.runs import LoadTestRun
+from brokers.cluster.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, LoadTestSettings
+from brokers.core.text import formats
+from brokers.core.text.wording import format_milliseconds
+from brokers.core.units.plurals import format_count_with_noun
 
 UNKNOWN = "unknown"
 _BUSY_CPU, _REACHED = 0.8, 0.95

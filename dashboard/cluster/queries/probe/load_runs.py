@@ -10,8 +10,8 @@ from dataclasses import asdict, dataclass, fields
 
 from django.http import Http404
 
-from brokers.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
-from brokers.probe.load.tally import LoadFigures
+from brokers.cluster.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
+from brokers.cluster.probe.load.tally import LoadFigures
 from brokers.registry.models import Broker
 from dashboard.cluster.queries.probe import load_formatting
 

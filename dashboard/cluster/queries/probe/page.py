@@ -9,14 +9,14 @@ from copy import copy
 from dataclasses import dataclass
 from statistics import median
 
-from brokers.clock import DAY_MS
-from brokers.probe.flow import SIZE, Step
-from brokers.probe.models import ProbeRound
-from brokers.probe.step_statistics import compute_percentile, compute_step_medians, is_slow
+from brokers.cluster.probe.flow import SIZE, Step
+from brokers.cluster.probe.models import ProbeRound
+from brokers.cluster.probe.step_statistics import compute_percentile, compute_step_medians, is_slow
+from brokers.core.clock import DAY_MS
+from brokers.core.text import formats
+from brokers.core.text.wording import format_milliseconds
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.text.wording import format_milliseconds
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.explore_url import build_explore_url
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color

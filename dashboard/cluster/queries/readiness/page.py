@@ -10,10 +10,10 @@ from urllib.parse import urlencode
 from django.core.paginator import Page, Paginator
 from django.urls import reverse
 
-from brokers.readiness.changes import Change, UpgradeEffect
-from brokers.readiness.checks import AffectedKind, AffectedObject
-from brokers.readiness.releases import format_release
-from brokers.text.queue_links import build_exchange_url, build_queue_url
+from brokers.cluster.readiness.changes import Change, UpgradeEffect
+from brokers.cluster.readiness.checks import AffectedKind, AffectedObject
+from brokers.cluster.readiness.releases import format_release
+from brokers.core.text.queue_links import build_exchange_url, build_queue_url
 from dashboard.cluster.queries.readiness.report import ReadinessStatus, Report
 from dashboard.common.links.connections import build_client_url
 

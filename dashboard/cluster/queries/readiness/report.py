@@ -7,19 +7,19 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from brokers.cluster.readiness import releases
+from brokers.cluster.readiness.changes import EXPERIMENTAL_KHEPRI, Change, UpgradeEffect
+from brokers.cluster.readiness.checks import AffectedKind, AffectedObject, find_affected_objects
+from brokers.cluster.readiness.inventory import Inventory, UncheckedItem, read_inventory
+from brokers.cluster.readiness.releases import Series
+from brokers.cluster.readiness.steps import ManualCheck, Step, list_manual_checks, plan_upgrade_steps
+from brokers.core.text.wording import join_as_english_list
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
-from brokers.read_cache import ReadCache
-from brokers.readiness import releases
-from brokers.readiness.changes import EXPERIMENTAL_KHEPRI, Change, UpgradeEffect
-from brokers.readiness.checks import AffectedKind, AffectedObject, find_affected_objects
-from brokers.readiness.inventory import Inventory, UncheckedItem, read_inventory
-from brokers.readiness.releases import Series
-from brokers.readiness.steps import ManualCheck, Step, list_manual_checks, plan_upgrade_steps
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
+from brokers.registry.read_cache import ReadCache
 from brokers.teams.ownership import Owners, load_owners
-from brokers.text.wording import join_as_english_list
 from dashboard.accounts.rights import Rights
 
 # However often users reload the page, a broker spends at most a tenth of its time on these reads.

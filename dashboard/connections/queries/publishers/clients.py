@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
+from brokers.access.usage.publishers import resolve_unknown_exchanges
 from brokers.rabbitmq.channels import ChannelInfo, get_current_rate
 from brokers.rabbitmq.publish_outcomes import are_confirms_delayed, compute_confirm_gap, infer_nacked_count
 from brokers.topology.clients import Client
-from brokers.usage.publishers import resolve_unknown_exchanges
 from dashboard.common.links.connections import build_client_url, build_connection_url
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.connections.queries.reading import FetchedConnections

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from django.db import DatabaseError, connection
 
-from brokers import clock
-from brokers.older_releases import PROCESS_SUFFIX
+from brokers.core import clock
+from brokers.core.older_releases import PROCESS_SUFFIX
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.models import ProcessKeys
 

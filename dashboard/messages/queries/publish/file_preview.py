@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
+from brokers.core.text.formats import format_size
 from brokers.messages.files.formats import FileFormat
 from brokers.messages.files.read import FileMessage
 from brokers.rabbitmq.amqp.properties import decode_properties
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.text.formats import format_size
 from brokers.topology.reading import fetch_topology
 
 _MAX_LISTED_QUEUES: Final = 10

@@ -7,11 +7,11 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
+from brokers.core.text import formats
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.text import formats
 from brokers.topology.reading import get_recent_topology
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.visible_queue import find_queue

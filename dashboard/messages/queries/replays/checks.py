@@ -11,15 +11,15 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from brokers import clock
+from brokers.core import clock
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.messages.scans.index import Route
 from brokers.metrics.current_values import get_metric_value
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
-from brokers.text import formats
-from brokers.text.wording import format_quantity
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.messages.queries.selected import ScanSelection

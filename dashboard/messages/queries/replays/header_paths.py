@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import quote, unquote
 
-from brokers.content.models import MAX_HEADER_PATH
+from brokers.messages.content.models import MAX_HEADER_PATH
 from brokers.messages.replay.header_edits import REQUIRED_HEADERS
 
 HEADER_FIELD_PREFIX: Final = "header:"

@@ -12,7 +12,7 @@ from itertools import islice
 import msgspec
 from django.db.models import QuerySet
 
-from brokers.messages.content import MASK, ContentReader
+from brokers.messages.content.reading import MASK, ContentReader
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property

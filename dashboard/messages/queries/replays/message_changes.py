@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from brokers.core.text.wording import format_quantity
 from brokers.messages.replay.changes import Change
 from brokers.messages.replay.dry_run_report import DryRun
-from brokers.text.wording import format_quantity
 from dashboard.messages.queries.replays.header_paths import build_header_field_name, is_editable_header
 
 _LABELS: Final = {"reset": "Reset to 0", "remove": "Remove"}

@@ -11,6 +11,9 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
+from brokers.core.text.wording import format_quantity
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
@@ -19,9 +22,6 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import load_watch
-from brokers.text import formats
-from brokers.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
-from brokers.text.wording import format_quantity
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.core.cells import Cell, Cells, View, hash_static_content

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from django.db.models import Q
 
+from brokers.core.text import formats
 from brokers.jobs.models import LIVE, JobState
-from brokers.text import formats
 from dashboard.accounts.rights import Rights
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.messages.queries.replays.params import Show

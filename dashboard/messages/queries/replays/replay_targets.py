@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
-from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Permission, Rights
 
 # The maximum number of autocomplete suggestions. Other names can still be typed.

@@ -12,9 +12,9 @@ from itertools import islice
 from django.db.models import Q
 from django.db.models.fields.json import KT
 
+from brokers.core.large_tables import iter_in_pages, match_unindexed
 from brokers.jobs.models import LIVE, Job, JobState
-from brokers.large_tables import iter_in_pages, match_unindexed
-from brokers.messages.content import ContentReader, load_content_reader
+from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.replay_outcome import ReplayResult, get_replay_result
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from brokers.core.text import formats
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, find_objects_matched_by_policies
-from brokers.text import formats
-from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.definition import format_arguments

@@ -6,9 +6,9 @@ management API reports the count from just one node.
 
 from __future__ import annotations
 
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
-from brokers.text import formats
+from brokers.core.text import formats
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
 
 DELAYED_TYPE = "x-delayed-message"
 ONE_NODE_ONLY = "Counted on one node only. Other nodes may hold more."

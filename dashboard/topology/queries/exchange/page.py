@@ -10,15 +10,15 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
+from brokers.core.text import formats
+from brokers.core.text.queue_links import build_exchange_url, build_queue_url
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.lookups import get_binding_values
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
-from brokers.text import formats
-from brokers.text.queue_links import build_exchange_url, build_queue_url
 from dashboard.common.queues.definition import format_arguments
 from dashboard.core.tiles import Tile
 from dashboard.topology.queries.exchange.delayed import (

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers.health.super_streams import SuperStream
-from brokers.text import formats
-from brokers.text.wording import format_quantity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.findings.health.super_streams import SuperStream
 from dashboard.core.tiles import Tile
 
 

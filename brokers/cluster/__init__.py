@@ -1,0 +1,1 @@
+"""Checks of a whole cluster: the flow probe, load tests and upgrade readiness."""

@@ -1,0 +1,26 @@
+"""Finds the brokers that are due for a probe.
+
+Celery beat loads this module, so it imports as little as possible.
+"""
+
+from __future__ import annotations
+
+from django.db.models import Q, QuerySet
+
+from brokers.cluster.probe.models import ProbePlan
+
+EVERY_MS = 60_000
+
+
+def find_due_probe_schedules(now_ms: int) -> QuerySet[ProbePlan]:
+    """Return the probe schedules that are due.
+
+    Schedules whose next run is too far in the future are also returned. That can only happen if the system clock was
+    set back.
+    """
+    return ProbePlan.objects.filter(Q(due_ms__lte=now_ms) | Q(due_ms__gt=now_ms + 2 * EVERY_MS), broker__paused=False)
+
+
+def list_due_broker_ids(now_ms: int) -> list[int]:
+    """Return the brokers that are due, most overdue first."""
+    return list(find_due_probe_schedules(now_ms).order_by("due_ms").values_list("broker_id", flat=True))

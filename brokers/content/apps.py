@@ -1,8 +1,0 @@
-"""Django app configuration."""
-
-from django.apps import AppConfig
-
-
-class ContentConfig(AppConfig):
-    name = "brokers.content"
-    label = "content"

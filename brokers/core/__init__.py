@@ -1,0 +1,1 @@
+"""Building blocks that know nothing about RabbitMQ: the clock, units, text, leases and database helpers."""

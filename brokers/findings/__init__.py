@@ -1,0 +1,1 @@
+"""What alerts and problems share: the `health` analysis, a fault's identity, and stored findings and occurrences."""

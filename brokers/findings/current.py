@@ -1,0 +1,79 @@
+"""Reads what the detectors last found on a broker. Badges, problems and notifications all start here."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+from brokers.core.by_broker import BrokerCache
+from brokers.core.severity import Severity
+from brokers.findings.events import drop_closed_events
+from brokers.findings.expectations import apply_expectations
+from brokers.findings.finding import Finding
+from brokers.findings.health.expectations import load_expectations
+from brokers.findings.health.models import Target
+from brokers.findings.models import POLL_RECORD, DetectorRecord
+from brokers.findings.storage import create_revision, load_findings
+
+
+@dataclass(frozen=True)
+class CurrentFindings:
+    """A broker's findings, not filtered by any user's grants."""
+
+    findings: Sequence[Finding] = ()
+    # The names of the detectors that raised or hung. Their findings are from their last successful run.
+    failed: frozenset[str] = frozenset()
+    # The findings as their detectors reported them. In `findings`, the expected ones are notices.
+    reported: Sequence[Finding] = ()
+
+    @cached_property
+    def unroutable_exchanges(self) -> Mapping[str, set[str]]:
+        """The names of the exchanges whose unroutable messages are a problem, by vhost."""
+        found: dict[str, set[str]] = {}
+        for finding in self.findings:
+            if finding.code == "unroutable" and finding.severity is not Severity.NOTICE:
+                found.setdefault(finding.vhost, set()).add(finding.name)
+        return found
+
+    @cached_property
+    def reported_by_target(self) -> Mapping[Target, Finding]:
+        return {finding.target: finding for finding in self.reported}
+
+    @cached_property
+    def by_queue(self) -> Mapping[tuple[str, str], Sequence[Finding]]:
+        """The findings that are on a queue or that report its loss, by vhost and name."""
+        found: dict[tuple[str, str], list[Finding]] = {}
+        for finding in self.findings:
+            queues = set(finding.queues if finding.is_loss else ())
+            if finding.kind == "queue":
+                queues.add((finding.vhost, finding.name))
+            for queue in queues:
+                found.setdefault(queue, []).append(finding)
+        return found
+
+
+_cache: BrokerCache[tuple[Hashable, CurrentFindings]] = BrokerCache()
+
+
+def get_current_findings(broker_id: int) -> CurrentFindings:
+    """Return a broker's findings. While they are unchanged, this costs one query and returns the same object."""
+    records = DetectorRecord.objects.filter(broker_id=broker_id).order_by("detector")
+    rows = tuple(records.values_list("detector", "revision", "failed"))
+    cached = _cache.get(broker_id)
+    if cached is not None and cached[0] == rows:
+        return cached[1]
+    findings: list[Finding] = []
+    for detector, revision, _ in rows:
+        findings += load_findings(broker_id, detector, revision)
+    findings = drop_closed_events(broker_id, findings)
+    judged = apply_expectations(load_expectations(broker_id), findings) if findings else []
+    current = CurrentFindings(judged, frozenset(detector for detector, _, failed in rows if failed), reported=findings)
+    _cache[broker_id] = (rows, current)
+    return current
+
+
+def invalidate_current_findings(broker_id: int) -> None:
+    """Make every process rebuild a broker's `CurrentFindings`."""
+    values = {"revision": create_revision()}
+    DetectorRecord.objects.update_or_create(broker_id=broker_id, detector=POLL_RECORD, defaults=values)

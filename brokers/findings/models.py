@@ -1,0 +1,208 @@
+"""The stored state of problems. All times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from django.db import models
+from django.db.models import Q
+
+from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
+from brokers.registry.models import Broker
+
+
+class Source(models.TextChoices):
+    """The subsystem that reported a problem."""
+
+    HEALTH = "health", "Health check"
+    ALERT = "alert", "Alert"
+    ADVICE = "advice", "Advice"
+    PERMISSIONS = "permissions", "Permissions"
+    CLIENTS = "clients", "Clients"
+    FAILURES = "failures", "Failure groups"
+
+
+class AcknowledgmentScope(models.TextChoices):
+    # Covers only its own problem.
+    PROBLEM = "problem"
+    # Also covers the later symptoms of the problem's queue.
+    INCIDENT = "incident"
+    # Like `INCIDENT`, but the problem is such a later symptom, which the user hasn't seen.
+    INHERITED = "inherited"
+
+
+INCIDENT_SCOPES = frozenset({AcknowledgmentScope.INCIDENT, AcknowledgmentScope.INHERITED})
+
+
+class Occurrence(models.Model):
+    """A period during which a problem existed, from its start until it was resolved."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="occurrences")
+    key = models.CharField(max_length=KEY_LENGTH)
+    kind = models.CharField(max_length=10)
+    vhost = models.TextField(blank=True, default="")
+    name = models.TextField(blank=True, default="")
+    code = models.CharField(max_length=100)
+    source = models.CharField(max_length=12, choices=Source.choices)
+    severity = models.CharField(max_length=10)
+    title = models.TextField()
+    # Only for events, and for sources other than health checks and alerts.
+    # `links` are pairs of a label and a URL, starting with the fix.
+    detail = models.TextField(blank=True, default="")
+    links = models.JSONField(default=list, blank=True)
+    advice = models.TextField(blank=True, default="", db_default="")
+    # The vhost and name of each affected queue, for a problem that isn't on a queue. Their owners are notified.
+    # For a failure group, the queue in which its messages failed.
+    queues = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
+    # The member whose change caused the problem, who is notified too.
+    caused_by = models.CharField(max_length=150, blank=True, default="", db_default="")
+    started_ms = models.BigIntegerField()
+    # The fault already existed when Warren began to check for it.
+    started_before = models.BooleanField(default=False)
+    # When the fault was first found missing. If it returns soon, the occurrence continues.
+    missing_ms = models.BigIntegerField(null=True)
+    ended_ms = models.BigIntegerField(null=True)
+    # What ended the problem, such as "The queue was deleted." Empty if it recovered.
+    ending = models.TextField(blank=True, default="", db_default="")
+    # See `Finding.is_event`.
+    is_event = models.BooleanField(default=False, db_default=False)
+    acknowledged_ms = models.BigIntegerField(null=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
+    # An acknowledgment does not cover a higher severity.
+    acknowledged_severity = models.CharField(max_length=10, blank=True, default="")
+    # The `level` and `messages` of the acknowledged loss. Null if unknown, and 0 messages if there was no loss.
+    acknowledged_level = models.FloatField(null=True)
+    acknowledged_messages = models.BigIntegerField(null=True)
+    # Empty if Warren 1.0 or 1.1 stored the acknowledgment.
+    acknowledged_scope = models.CharField(max_length=10, blank=True, default="", db_default="")
+    comment = models.TextField(blank=True, default="")
+    # When an acknowledged problem was last known to be open.
+    confirmed_ms = models.BigIntegerField(null=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "key"], condition=Q(ended_ms=None), name="one_open_occurrence"),
+        ]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "ended_ms"], name="occurrence_by_end"),
+            models.Index(fields=["key", "ended_ms"], name="occurrence_by_key_end"),
+        ]
+
+    @classmethod
+    def from_identity(cls, fault: ProblemIdentity, **fields: object) -> Occurrence:
+        """Return an unsaved record for the given problem."""
+        return cls(key=fault.key, **fault._asdict(), **fields)
+
+    @property
+    def problem_identity(self) -> ProblemIdentity:
+        return ProblemIdentity(self.broker_id, self.kind, self.vhost, self.name, self.code)
+
+
+# Two records belong to no detector, and have no findings. One is for the whole run that follows a poll, and its
+# `began_ms` is the time of that poll. The other is for the recording of occurrences.
+POLL_RECORD = "poll"
+TRACKING_RECORD = "tracking"
+
+
+class DetectorRecord(models.Model):
+    """A detector's latest findings on a broker, what it remembers, and when it runs next."""
+
+    # A constraint would keep older releases from deleting a broker.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="detector_records")
+    detector = models.CharField(max_length=50)
+    # Changes whenever `findings` does.
+    revision = models.BigIntegerField(default=0)
+    # The last run raised or hung.
+    failed = models.BooleanField(default=False)
+    due_ms = models.BigIntegerField(default=0)
+    # The start of the last run. A detector that follows each poll stores it only with a new result.
+    began_ms = models.BigIntegerField(default=0)
+    # The start of the first and the last successful run. `POLL_RECORD` has the last one for its detectors.
+    first_checked_ms = models.BigIntegerField(null=True)
+    checked_ms = models.BigIntegerField(null=True)
+    # Null while the detector is running.
+    took_ms = models.BigIntegerField(null=True, default=0)
+    # When a member last changed the broker through Warren.
+    changed_ms = models.BigIntegerField(default=0)
+    # Why the broker, or a part of it, couldn't be read.
+    error = models.TextField(blank=True, default="")
+    # The number of findings over the storage limit.
+    omitted = models.PositiveIntegerField(default=0)
+    state = models.BinaryField(null=True)
+    findings = models.BinaryField(null=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "detector"], name="one_record_per_detector"),
+        ]
+
+
+class Check(models.Model):
+    """What Warren 1.0 and 1.1 have instead of `DetectorRecord`. They may still be running on this database."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="problem_checks")
+    source = models.CharField(max_length=12)
+    due_ms = models.BigIntegerField(default=0)
+    # The start of the last run, and of the last run that succeeded.
+    began_ms = models.BigIntegerField(default=0)
+    checked_ms = models.BigIntegerField(null=True)
+    # Null while the check is running.
+    took_ms = models.BigIntegerField(null=True, default=0)
+    error = models.TextField(blank=True, default="")
+    # The number of results over the storage limit.
+    omitted = models.PositiveIntegerField(default=0)
+    # What the check remembers for its next run, which may be in another process.
+    state = models.BinaryField(null=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "source"], name="one_check_per_source"),
+        ]
+
+
+# Followed by the ID of a system problem, this is the `Notification.group` of its notifications.
+SYSTEM_GROUP_PREFIX = "system:"
+
+
+class SystemProblem(models.Model):
+    """A period during which Warren itself had a fault. Unlike an `Occurrence`, it belongs to no broker."""
+
+    class Kind(models.TextChoices):
+        TASK = "task"
+        STALL = "stall"  # polling or delivery has stopped without an error
+        CHANNEL = "channel"
+        BACKUP = "backup"
+        DISK = "disk"
+        TOKEN = "token"  # noqa: S105 - not a secret
+
+    kind = models.CharField(max_length=10, choices=Kind.choices)
+    # Identifies the fault within its kind, such as a channel's ID.
+    subject = models.CharField(max_length=200)
+    name = models.TextField()
+    severity = models.CharField(max_length=10)
+    title = models.TextField()
+    detail = models.TextField()
+    advice = models.TextField()
+    # Only for administrators, because it can quote paths, hosts and responses.
+    error = models.TextField(blank=True, default="")
+    started_ms = models.BigIntegerField()
+    found_ms = models.BigIntegerField()
+    # The fault hasn't lasted long enough to be a problem.
+    pending = models.BooleanField(default=False)
+    # When the fault was first found missing. If it returns soon, the problem continues.
+    missing_ms = models.BigIntegerField(null=True)
+    ended_ms = models.BigIntegerField(null=True, db_index=True)
+    acknowledged_ms = models.BigIntegerField(null=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
+    comment = models.TextField(blank=True, default="")
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(
+                fields=["kind", "subject"], condition=Q(ended_ms=None), name="one_open_system_problem"
+            ),
+        ]
+
+    @property
+    def notification_group(self) -> str:
+        return f"{SYSTEM_GROUP_PREFIX}{self.pk}"

@@ -1,0 +1,73 @@
+"""Decides whether a periodic task is due, and runs it."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import Any
+
+from django.utils.module_loading import import_string
+
+from brokers.core import clock
+from brokers.jobs.periodic import status
+from brokers.jobs.periodic.parts import run_part, store_part_results
+from brokers.jobs.periodic.task import LONGEST_BEAT_S, PeriodicTask
+
+# A task with a CPU share never pauses longer than this.
+_LONGEST_PAUSE_S = 30
+_RETRY_S = 30
+_paused_until: dict[str, float] = {}
+_next_retry_at: dict[str, float] = {}
+
+
+def is_task_due(task: PeriodicTask, now_ms: int) -> bool:
+    """Return whether a task may have work to do. This costs a tenth as much as sending the task to a worker."""
+    if task.interval_s and task.interval_s > LONGEST_BEAT_S:
+        span_s = task.interval_s - LONGEST_BEAT_S / 2
+        if status.has_succeeded_within(task.label, span_s * 1000, now_ms):
+            return False
+    check = task.is_due or task.brokers
+    return not check or bool(import_string(check)(now_ms)) or _needs_retry(task)
+
+
+def _needs_retry(task: PeriodicTask) -> bool:
+    """A failed task runs again even without work, because only a success resolves its problem."""
+    if clock.monotonic() < _next_retry_at.get(task.name, 0):
+        return False
+    _next_retry_at[task.name] = clock.monotonic() + _RETRY_S
+    return status.has_failed(task.label)
+
+
+def run_task(task: PeriodicTask, *arguments: Any) -> None:
+    """Run a task and store its result. If there are arguments, the first is a broker ID."""
+    if clock.monotonic() < _paused_until.get(task.name, 0):
+        return
+    began = time.thread_time()
+    if arguments or not task.brokers:
+        _run_once(task, *arguments, threads=task.threads)
+    else:
+        with store_part_results(task.label):
+            run = partial(_run_for_each_broker, task)
+            run_part(task.label, 0, run, default=None, limit_s=task.limit_s, threads=task.threads)
+    if task.cpu_share:
+        pause_s = min(_LONGEST_PAUSE_S, (time.thread_time() - began) / task.cpu_share)
+        _paused_until[task.name] = clock.monotonic() + pause_s
+
+
+def _run_for_each_broker(task: PeriodicTask) -> None:
+    """While one broker is slow, the task's next run skips that broker and continues with the others."""
+    for broker_id in import_string(task.brokers)(clock.now_ms()):
+        _run_once(task, broker_id, threads=1)
+
+
+def _run_once(task: PeriodicTask, *arguments: Any, threads: int | None) -> None:
+    with store_part_results(task.label):
+        run_part(
+            task.label,
+            arguments[0] if arguments else 0,
+            lambda: import_string(task.run)(*arguments),
+            default=None,
+            limit_s=task.limit_s,
+            threads=threads,
+            lease=task.lease,
+        )

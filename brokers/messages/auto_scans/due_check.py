@@ -1,0 +1,31 @@
+"""Finds the brokers that are due for a scan or collecting. Celery beat loads this module, so it imports little."""
+
+from __future__ import annotations
+
+from django.db.models import QuerySet
+
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
+
+# No pause is this long, unless the clock was set back.
+_LONGEST_PAUSE_MS = 300_000
+
+
+def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
+    resting = (now_ms + 1, now_ms + _LONGEST_PAUSE_MS)
+    return AutoScanRule.objects.filter(broker__paused=False).exclude(broker__auto_scan_schedule__due_ms__range=resting)
+
+
+def list_due_broker_ids(now_ms: int) -> list[int]:
+    # Beat calls this every second, and building the joins costs several times as much as this query.
+    if not AutoScanRule.objects.exists():
+        return []
+    return sorted(set(find_due_rules(now_ms).values_list("broker_id", flat=True)))
+
+
+def list_collecting_broker_ids(now_ms: int) -> list[int]:
+    if not CollectedQueue.objects.exists():
+        return []
+    resting = (now_ms + 1, now_ms + _LONGEST_PAUSE_MS)
+    rules = AutoScanRule.objects.filter(mode=FollowMode.COLLECT, broker__paused=False)
+    due = rules.exclude(broker__auto_scan_schedule__collect_due_ms__range=resting)
+    return sorted(set(due.values_list("broker_id", flat=True)))

@@ -1,0 +1,133 @@
+"""Models for the rules and the state of automatic scans and collecting. Times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from functools import cached_property
+from typing import ClassVar
+
+from django.db import models
+
+from brokers.core.units.patterns import unescape_glob
+from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
+
+
+class FollowMode(models.TextChoices):
+    SCAN = "scan", "Leave messages in the queue"
+    COLLECT = "collect", "Collect them in Warren"
+
+
+class AutoScanRule(models.Model):
+    """Makes Warren follow a broker's dead-letter queues. `vhost` is a glob pattern.
+
+    In either mode, a matching queue is scanned unless it has a `CollectedQueue` row.
+    """
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
+    vhost = models.CharField(max_length=255, default="*")
+    # Read and write `selection`, not these two columns.
+    queue = models.CharField(max_length=255, default="*")
+    stored_selection = models.JSONField(null=True, blank=True)
+    mode = models.CharField(max_length=10, choices=FollowMode.choices, default="scan", db_default="scan")
+    # Accepts `safety.DELIVERY_COUNT_RISK`.
+    raise_delivery_counts = models.BooleanField(default=False, db_default=False)
+
+    class Meta:
+        ordering: ClassVar[list[str]] = ["id"]
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_rule"),
+        ]
+
+    @property
+    def selection(self) -> NameSelection:
+        return NameSelection.from_stored("" if self.queue == "*" else self.queue, self.stored_selection)
+
+    @selection.setter
+    def selection(self, selection: NameSelection) -> None:
+        pattern, self.stored_selection = selection.to_stored(255)
+        self.queue = pattern or "*"
+
+    @cached_property
+    def only_queue(self) -> tuple[str, str] | None:
+        """The vhost and queue, if the rule names only one queue."""
+        names = unescape_glob(self.vhost), self.selection.only_name
+        return names if all(names) else None
+
+    def matches(self, vhost: str, queue: str) -> bool:
+        return fnmatchcase(vhost, self.vhost) and self.selection.matches_name(queue)
+
+
+class AutoScanSchedule(models.Model):
+    """When a broker's budget allows the next automatic scan, and when to check its collected queues."""
+
+    broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="auto_scan_schedule")
+    due_ms = models.BigIntegerField(default=0)
+    collect_due_ms = models.BigIntegerField(default=0, db_default=0)
+
+
+class AutoScanQueue(models.Model):
+    """A dead-letter queue that a rule covers, and that is not collected."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_queues")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    # When a scan was last attempted, or else when a rule first covered the queue.
+    attempted_ms = models.BigIntegerField()
+    # A hash of the queue's metrics and settings before that attempt. Empty if the attempt must be repeated.
+    fingerprint = models.CharField(max_length=32, blank=True, default="")
+    # Whether that attempt raised the messages' delivery counts, as the next one would.
+    raised_counts = models.BooleanField(default=False, db_default=False)
+    # Whether a check on the broker found that the queue can be scanned. A `reason` overrides this.
+    has_qualified = models.BooleanField(default=False, db_default=False)
+    # Why the queue is not scanned, and what would change that.
+    reason = models.TextField(blank=True, default="")
+    remedy = models.TextField(blank=True, default="")
+    # When an automatic scan last held the queue's messages, and when a user's action last needed them.
+    held_ms = models.BigIntegerField(default=0)
+    needed_ms = models.BigIntegerField(default=0)
+    # The lease of the scan that is reading the queue.
+    claim = models.CharField(max_length=16, blank=True, default="")
+    claimed_until_ms = models.BigIntegerField(default=0)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_queue"),
+        ]
+
+
+class CollectedQueue(models.Model):
+    """An administrator's confirmation that Warren collects a queue, and the state of that collecting.
+
+    1.1 deletes `AutoScanQueue` rows as it likes, and doesn't know this table. It can delete a row's rule or broker, so
+    query through `collected.get_collected_queues`.
+    """
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    rule = models.ForeignKey(AutoScanRule, on_delete=models.CASCADE, db_constraint=False, related_name="collected")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    confirmed_ms = models.BigIntegerField(default=0)
+    # When the messages that were already in the queue had all been collected.
+    backlog_collected_ms = models.BigIntegerField(null=True)
+    # The queue's message TTL when it was last checked.
+    ttl_ms = models.BigIntegerField(null=True)
+    # When the queue last had its turn. 0 requests a turn at once.
+    attempted_ms = models.BigIntegerField(default=0)
+    # Every message that was ready at this time has been collected.
+    drained_ms = models.BigIntegerField(default=0)
+    # How many reads in a row have not ended cleanly. Each may have raised delivery counts.
+    interruptions = models.PositiveIntegerField(default=0)
+    # Why collecting has stopped, and what would change that.
+    reason = models.TextField(blank=True, default="")
+    remedy = models.TextField(blank=True, default="")
+    # A user's action needs the queue until this time.
+    needed_until_ms = models.BigIntegerField(default=0)
+    # The lease of the job that is reading the queue.
+    claim = models.CharField(max_length=16, blank=True, default="")
+    claimed_until_ms = models.BigIntegerField(default=0)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="collected_queue"),
+        ]

@@ -1,0 +1,125 @@
+"""Finds why a queue can't be scanned unattended: the read decision, and settings that repeated reads would disturb."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from brokers.messages.auto_scans import budget
+from brokers.messages.facts import QueueInfo
+from brokers.messages.limit_policy import plan_limit_policy
+from brokers.messages.peek_descriptions import describe_peek
+from brokers.messages.peek_planning import build_peek_plan
+from brokers.messages.read_decision import ReadDecision
+from brokers.messages.requeue_rules import get_requeue_rules
+
+
+class Obstacle(NamedTuple):
+    """Why a queue is not scanned automatically, and what would change that."""
+
+    reason: str
+    remedy: str
+
+
+ARCHIVE_REMEDY: Final = "Move its messages to the archive."
+POLICY_REMEDY: Final = "Remove the limit with a policy for this queue alone."
+_RETRIES: Final = "Warren will try again."
+CONSUMERS: Final = Obstacle(
+    "The queue has consumers, and a scan would withhold messages from them.", "Scans resume when it has none."
+)
+TOO_LARGE: Final = Obstacle("Reading the whole queue would exceed the budget for broker memory.", ARCHIVE_REMEDY)
+TOO_SLOW: Final = Obstacle(f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", ARCHIVE_REMEDY)
+UNKNOWN_MEMORY: Final = Obstacle(
+    "Warren can’t see the broker’s free memory, so it reads only short queues.",
+    "Give Warren’s user the monitoring tag.",
+)
+LOW_MEMORY: Final = Obstacle("The broker is low on memory.", _RETRIES)
+FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Scan the queue manually to see the error.")
+FORBIDDEN: Final = Obstacle(
+    "RabbitMQ denied access to the queue.", "Grant Warren’s management user the read and configure permissions on it."
+)
+REPLAYING: Final = Obstacle("A replay is using the queue.", "Scans resume when the replay ends or is canceled.")
+DELIVERY_COUNT_RISK: Final = (
+    "Before RabbitMQ 4.3, each scan raises the delivery counts in a quorum queue. If a policy change or an upgrade "
+    "later gives the queue a delivery limit, the next requeue can drop all its messages."
+)
+RAISES_COUNTS: Final = Obstacle(
+    DELIVERY_COUNT_RISK, "Use a classic queue, or accept this risk in a rule that allows raising delivery counts."
+)
+_WRONG_TYPE: Final = "Only classic and quorum queues are scanned automatically."
+_EXCLUSIVE: Final = "The queue is exclusive to another connection."
+_AUTO_DELETE: Final = "RabbitMQ would auto-delete the queue after a scan."
+_EXPIRES: Final = "Scans would keep the queue from expiring."
+_FEDERATED: Final = "A scan could pull messages from the queue’s federation upstream."
+# These reasons not to scan a queue also rule out collecting it.
+UNCOLLECTABLE_REASONS: Final = frozenset(
+    {_WRONG_TYPE, _EXCLUSIVE, _AUTO_DELETE, _EXPIRES, _FEDERATED, CONSUMERS.reason}
+)
+
+
+def raises_delivery_counts(info: QueueInfo) -> bool:
+    """Return whether even an uninterrupted scan counts as a delivery."""
+    return info.facts.queue_type == "quorum" and not get_requeue_rules(info.facts.version).is_nack_free
+
+
+def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obstacle | None:
+    """Return the first of a queue's settings that makes an unattended read unsafe."""
+    facts, record = info.facts, info.record
+    policy, is_quorum = record.effective_policy or {}, facts.queue_type == "quorum"
+    needs_opt_in = raises_delivery_counts(info) and not may_raise_counts
+    checks = (
+        (
+            facts.queue_type not in {"classic", "quorum"},
+            _WRONG_TYPE,
+            "Dead-letter to a classic or quorum queue.",
+        ),
+        (facts.exclusive_queue, _EXCLUSIVE, "Declare it as non-exclusive."),
+        (record.auto_delete, _AUTO_DELETE, "Declare it without auto-delete."),
+        (
+            "x-expires" in record.declared_arguments or "expires" in policy,
+            _EXPIRES,
+            "Remove its expires setting.",
+        ),
+        (
+            "federation-upstream" in policy or "federation-upstream-set" in policy,
+            _FEDERATED,
+            "Exclude the queue from the federation policy.",
+        ),
+        (
+            facts.single_active_consumer,
+            "A scan would become the queue’s single active consumer.",
+            "Declare it without x-single-active-consumer.",
+        ),
+        (
+            is_quorum and not get_requeue_rules(facts.version).is_measured,
+            "Requeuing to a quorum queue is untested on this RabbitMQ version, or the nodes’ versions differ.",
+            "Run one supported version on all nodes, or use a classic queue.",
+        ),
+        (
+            is_quorum and facts.delayed_retry not in {"", "disabled"},
+            "Delayed retry would delay and reorder the requeued messages.",
+            "Remove the queue’s delayed-retry-type setting.",
+        ),
+    )
+    obstacle = next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
+    return obstacle or _find_obstacle_in_decision(info, needs_opt_in=needs_opt_in)
+
+
+def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obstacle | None:
+    most = budget.MAX_QUORUM_MESSAGES if queue_type == "quorum" else budget.MAX_MESSAGES
+    if consumers:
+        return CONSUMERS
+    return Obstacle(f"The queue has more than {most:,} messages.", ARCHIVE_REMEDY) if ready > most else None
+
+
+def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstacle | None:
+    """Explain why the read decision isn't free of side effects. An automatic scan never sets a policy."""
+    decision = ReadDecision(info, build_peek_plan(info.facts))
+    if decision.is_free:
+        return RAISES_COUNTS if needs_opt_in else None
+    if decision.plan.refusal:
+        return Obstacle(describe_peek(decision.plan, info.facts, info.record.name).title, _RETRIES)
+    policy_plan = plan_limit_policy(info)
+    remedy = POLICY_REMEDY if policy_plan.policy else policy_plan.detail
+    if needs_opt_in:
+        remedy += " A rule must also allow raising delivery counts."
+    return Obstacle(f"Scans could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy)

@@ -1,0 +1,29 @@
+"""Decides whether the masking rules can see everything in a body."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from brokers.messages.content.decoding.body import Body, BodyForm, is_json_or_xml
+from brokers.messages.content.decoding.values import encode_json, is_plain_text
+from brokers.messages.content.masking.rules import Rules
+
+_BASE64: Final = re.compile(rb"(?![0-9a-f]*+\Z)[A-Za-z0-9+/\r\n]{40,}+={0,2}\s*+")
+_JSON_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*+[\[{]")
+
+
+def is_impossible_to_inspect(body: Body, rules: Rules) -> bool:
+    if body.form is BodyForm.TEXT:
+        # A path such as `[0][1]` has no name to find in JSON that could not be parsed.
+        if rules.has_unnamed_paths and _JSON_START.match(body.data):
+            return True
+        # Control characters suggest a binary format, in which values don't follow their names.
+        is_binary = rules.needs_names and not is_plain_text(body.data) and not is_json_or_xml(body.data)
+        return is_binary or bool(_BASE64.fullmatch(body.data))
+    return body.form in {BodyForm.BINARY, BodyForm.AMQP_1_0}
+
+
+def has_duplicate_keys(body: Body) -> bool:
+    """Return whether the parser dropped values, because it keeps only the last of several equal keys."""
+    return body.is_structured and encode_json(body.value).count(b":") < body.data.count(b":")

@@ -1,0 +1,330 @@
+"""Decodes message content and masks personal data.
+
+Every feature that displays, searches or exports messages must read them through this module. Replays bypass it, because
+they publish the original bytes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Any, Final
+
+from django.utils.functional import cached_property
+
+from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
+from brokers.messages.content.decoding.selection import BodyHints
+from brokers.messages.content.decoding.values import Binary, encode_json
+from brokers.messages.content.masking.message import MaskedMessage, mask_message
+from brokers.messages.content.masking.rules import MASK
+from brokers.messages.content.masking.values import mask_text
+from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
+from brokers.messages.groups import Group, compute_group, version_2, version_3
+from brokers.messages.groups.details import FailureDetails, extract_failure_details
+from brokers.messages.groups.grouping import read_group_and_failure
+from brokers.messages.text_search import build_search_variants
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.fields import CodecError, Field
+from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
+from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
+from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.libraries import Failure, find_origin, read_message
+from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
+from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
+
+__all__ = [
+    "MASK",
+    "MASKED_EXPORT",
+    "MASKED_HEADER",
+    "Content",
+    "ContentReader",
+    "load_content_reader",
+    "validate_message_is_unmasked",
+]
+
+# Marks an exported message that has masks, so that nobody publishes it by mistake.
+MASKED_HEADER: Final = b"x-warren-masked"
+MASKED_EXPORT: Final = (
+    "This message was exported with masked values, so publishing it would lose data. Replay the original, "
+    "or run `warren messages export` with --reveal REASON."
+)
+_TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
+_SOURCE_QUEUE: Final = b"x-first-death-queue"
+_HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
+
+
+@dataclass(frozen=True, slots=True)
+class ContentReader:
+    """Decodes message content and masks personal data, using a fixed set of schemas and masking rules.
+
+    `queue` is the name of the messages' queue, which can determine the schema to use.
+    """
+
+    settings: ContentSettings = ContentSettings()  # noqa: RUF009 - immutable
+    queue: str = ""
+
+    @property
+    def version(self) -> str:
+        """A version string that changes whenever a masking rule or schema changes."""
+        return self.settings.version
+
+    @property
+    def has_masking_rules(self) -> bool:
+        return self.settings.rules.enabled
+
+    @property
+    def failure_mapping(self) -> FieldPaths | None:
+        return self.settings.find_failure_mapping(self.queue)
+
+    def read(self, message: RawMessage | Delivery) -> Content:
+        """Return a message's content. Decoding and masking are deferred until the content is accessed."""
+        if not isinstance(message, RawMessage):
+            message = RawMessage(message.exchange, message.routing_key, message.properties, message.body)
+        return Content(message, self)
+
+    def mask_text(self, text: str) -> str:
+        """Mask personal data in a string.
+
+        Don't use this for text taken from a message. Use `read` instead, which also masks a sensitive field's value
+        wherever else it appears in the message.
+        """
+        return mask_text(text, self.settings.rules)
+
+    def has_field_rule_newer_than(self, last_name_rule: int) -> bool:
+        """Return whether a rule that masks a field was added after the rule with ID `last_name_rule`.
+
+        If so, previously masked text must not be shown, because it may still contain that field's value.
+        """
+        return self.has_masking_rules and self.settings.last_name_rule > last_name_rule
+
+    def without_masking(self) -> ContentReader:
+        """Return a reader that decodes messages without masking them.
+
+        Unmasked content may only be shown to users through `dashboard.messages.actions.reveal`.
+        """
+        return replace(self, settings=replace(self.settings, rules=NO_RULES, version=f"{self.version}-revealed"))
+
+
+def load_content_reader(queue: str = "") -> ContentReader:
+    """Create a `ContentReader` with the current schemas and masking rules.
+
+    Call this once per request or job, so that changes to the settings take effect.
+    """
+    return ContentReader(load_settings(), queue)
+
+
+class Content:
+    """A message's decoded content, with personal data masked for display."""
+
+    def __init__(self, original: RawMessage, reader: ContentReader) -> None:
+        self._original = original
+        self._reader = reader
+        self._has_rules = reader.has_masking_rules
+
+    @property
+    def masked_message(self) -> RawMessage:
+        """A copy of the message with personal data masked. Never publish this copy to a broker.
+
+        If the body contained personal data, it is replaced with uncompressed JSON or text, whatever its original
+        encoding.
+        """
+        return self._masking_result.message if self._has_rules else self._original
+
+    @property
+    def body(self) -> Body:
+        """The decoded, masked body."""
+        return self._masking_result.body if self._has_rules else self._decoded_body
+
+    @property
+    def json(self) -> bytes:
+        """The masked body as JSON, or as raw bytes if the body is not structured data."""
+        return self.body.data if self.body.is_structured else self.masked_message.body
+
+    @property
+    def masked_value_count(self) -> int:
+        """The number of masked values."""
+        return self._masking_result.count if self._has_rules else 0
+
+    @property
+    def size(self) -> int:
+        """The size of the original body in bytes."""
+        return len(self._original.body)
+
+    @property
+    def trace_url_template(self) -> str:
+        return self._reader.settings.trace_url_template
+
+    @property
+    def group_key(self) -> str:
+        """The key of this message's failure group, which is the same for all messages with the same cause.
+
+        Mapped values aside, the key is computed before masking, so it doesn't change when masking rules do.
+        """
+        return self._unmasked_cause[0].key
+
+    @cached_property
+    def failure_group(self) -> Group:
+        """The failure group that this message belongs to, with personal data masked in its description."""
+        if not self.masked_value_count:
+            return self._unmasked_cause[0]
+        return replace(
+            compute_group(
+                self.masked_message.properties, self.masked_message.body, self.body.value, self.mapped_values
+            ),
+            key=self.group_key,
+        )
+
+    @property
+    def failure_details(self) -> FailureDetails:
+        """The exception and stack trace that the message records, with personal data masked."""
+        body = self.body
+        if not self.masked_value_count and body.form is BodyForm.JSON and body.data == self._original.body:
+            # Grouping has read the same data.
+            return FailureDetails(*self.mapped_values.apply_to_failure(self._unmasked_cause[1])[:3])
+        message = self.masked_message
+        return extract_failure_details(message.properties, message.body, body.value, self.mapped_values)
+
+    def is_in_groups(self, key_versions: Mapping[str, int]) -> bool:
+        """Return whether a current or former group key selects the message. See `groups.former_keys`."""
+        if self.group_key in key_versions:
+            return True
+        parts = self._get_parts_for_grouping()
+        keys = {key for key, version in key_versions.items() if version <= 3}
+        if keys and version_3.compute_key(*parts, self.mapped_values) in keys:
+            return True
+        keys = {key for key in keys if key_versions[key] <= 2}
+        return bool(keys) and version_2.compute_key(*parts) in keys
+
+    def list_former_group_keys(self) -> set[str]:
+        """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
+        parts = self._get_parts_for_grouping()
+        return {
+            compute_group(*parts).key,
+            version_2.compute_key(*parts),
+            version_3.compute_key(*parts, self.mapped_values),
+        }
+
+    @cached_property
+    def mapped_values(self) -> MappedValues:
+        """The values that the queue's failure mapping selects from the masked message."""
+        paths = self._reader.failure_mapping
+        if paths is None:
+            return NOT_MAPPED
+        values = read_mapped_values(paths, self.masked_message.properties, self.body.value)
+        return values._replace(source_queue="") if MASK in values.source_queue else values
+
+    @cached_property
+    def unmasked_origin(self) -> Origin | None:
+        """Where the message was published and where it failed. Use this for routing, never for display."""
+        return self._find_origin(self._original)
+
+    @property
+    def origin(self) -> Origin | None:
+        """Where the message was published and where it failed, with personal data masked."""
+        return self._find_origin(self.masked_message) if self.masked_value_count else self.unmasked_origin
+
+    def _find_origin(self, raw: RawMessage) -> Origin | None:
+        return self.mapped_values.apply_to_origin(
+            find_origin(read_message(raw.properties, raw.body, None, raw.exchange, raw.routing_key)), raw.routing_key
+        )
+
+    def iter_body_fields(self) -> Iterator[tuple[str, str]]:
+        """Yield a (path, text) pair for each field in the body, skipping fields that contain masked data.
+
+        All items of an array share one path, such as `items[]`.
+        """
+        return _flatten_fields(self.body.value, "") if self.body.is_structured else iter(())
+
+    def contains_text(self, text: str) -> bool:
+        """Return whether `text` occurs in the message's properties or body. Masked data never matches.
+
+        The body is searched in both its raw and its decoded form.
+        """
+        forms, message = build_search_variants(text), self.masked_message
+        if any(form in message.body or form in message.properties for form in forms):
+            return True
+        # JSON can escape characters that pages show unescaped.
+        escaped = self.body.form is BodyForm.JSON and b"\\" in self.body.data
+        data = encode_json(self.body.value) if escaped else self.body.data
+        return any(form in data for form in forms)
+
+    def export(self) -> RawMessage:
+        """Return the message for a download or an API response, with personal data masked.
+
+        If anything was masked, a header is added with the number of masked values.
+        """
+        if not self.masked_value_count:
+            return self.masked_message
+        properties = edit_properties(
+            self.masked_message.properties, set_headers={MASKED_HEADER: Field("I", self.masked_value_count)}
+        )
+        return replace(self.masked_message, properties=properties)
+
+    @cached_property
+    def _decoded_body(self) -> Body:
+        hints = _build_decoding_hints(self._original.properties, self._reader.queue)
+        return decode_body(self._original.body, hints, self._reader.settings.decoders)
+
+    @cached_property
+    def _masking_result(self) -> MaskedMessage:
+        return mask_message(self._original, self._decoded_body, self._reader.settings.rules)
+
+    @cached_property
+    def _unmasked_cause(self) -> tuple[Group, Failure]:
+        return read_group_and_failure(*self._get_parts_for_grouping(), self.mapped_values)
+
+    def _get_parts_for_grouping(self) -> tuple[bytes, bytes, object]:
+        body = self._original.body
+        # Grouping decodes a plain JSON object only if it has to.
+        return self._original.properties, body, None if body.startswith(b'{"') else self._decoded_body.value
+
+
+def validate_message_is_unmasked(message: RawMessage) -> RawMessage:
+    """Raise InvalidMessageError if the message comes from an export that masked some of its data.
+
+    Otherwise, return the message unchanged.
+    """
+    if MASKED_HEADER in message.properties and get_raw_headers(message.properties, (MASKED_HEADER,)):
+        raise InvalidMessageError(MASKED_EXPORT)
+    return message
+
+
+def _build_decoding_hints(properties: bytes, queue: str) -> BodyHints:
+    try:
+        values, headers = split_properties(properties)
+    except CodecError:
+        return BodyHints(queues=(queue,))
+    texts = values.get("content_type", b""), values.get("content_encoding", b""), values.get("type", b"")
+    raw = [(name, value[:1005]) for name, value in headers if name in _HINT_HEADERS]
+    return _decode_hints(texts, tuple(raw), queue)
+
+
+@lru_cache(maxsize=256)
+def _decode_hints(texts: tuple[bytes, ...], raw_headers: tuple[tuple[bytes, bytes], ...], queue: str) -> BodyHints:
+    content_type, encoding, kind = (text.decode(errors="replace") for text in texts)
+    raw = dict(reversed(raw_headers))
+    # A raw string starts with a type tag and a 4-byte length.
+    headers = {name: value[5:].decode(errors="replace") for name, value in raw.items() if value[:1] in b"Sx"}
+    types = (kind, *(headers.get(name, "") for name in _TYPE_HEADERS))
+    return BodyHints(content_type, encoding, tuple(filter(None, types)), (queue, headers.get(_SOURCE_QUEUE, "")))
+
+
+def _flatten_fields(value: Any, path: str) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict):
+        for key, member in value.items():
+            if MASK in key:
+                continue
+            name = f"{path}.{key[:200]}" if path else key[:200]
+            # Most values are plain strings and integers, which aren't worth a generator each.
+            if type(member) is int or (type(member) is str and MASK not in member):
+                yield name, str(member)
+            else:
+                yield from _flatten_fields(member, name)
+    elif isinstance(value, list):
+        for member in value:
+            yield from _flatten_fields(member, f"{path}[]")
+    elif not isinstance(value, str):
+        yield path, encode_json(value).decode()
+    elif MASK not in value and not isinstance(value, Binary):
+        yield path, value

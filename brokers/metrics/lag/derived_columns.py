@@ -1,0 +1,127 @@
+"""Adds consumer lag, consumer states and failure states to a snapshot before it is stored."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.core.by_broker import BrokerCache
+from brokers.metrics.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
+from brokers.metrics.lag.exits.columns import compute_failure_columns
+from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.lag.streams.columns import (
+    StoppedReading,
+    add_unread_messages,
+    correct_consumer_states,
+    find_listed_lags,
+    find_stopped_readings,
+)
+from brokers.metrics.lag.streams.positions import StreamPositions
+from brokers.metrics.lag.time_lag import LagSource
+from brokers.metrics.lag.uncounted import OtherProtocolCounts
+from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.collected import COLLECTED
+from brokers.metrics.series.metrics import Kind
+from brokers.registry.slots import ObjectIndex
+
+logger = logging.getLogger(__name__)
+
+Column = NDArray[np.float64]
+
+# The time of the last snapshot that this process handled, whether or not it was stored.
+_computed_ms = BrokerCache(lambda _: 0)
+
+
+@dataclass(frozen=True, slots=True)
+class PollInputs:
+    """Extra data from a poll that is needed to compute consumer lag and consumer states.
+
+    - `live` is true if the queue counters are real-time values from Prometheus, and false if they are periodic samples
+      from the management API.
+    - `heads` holds the timestamp of each queue's oldest message in Unix seconds, if timestamps were fetched.
+    - `last` is the most recently stored snapshot.
+    - `protocols` holds the message counts for protocols other than AMQP 0-9-1.
+    """
+
+    live: bool = True
+    heads: Mapping[int, float] = field(default_factory=dict)
+    last: Snapshot | None = None
+    protocols: OtherProtocolCounts = field(default_factory=OtherProtocolCounts)
+    stream_positions: Mapping[int, StreamPositions] = field(default_factory=dict)
+
+
+def add_derived_columns(
+    broker_id: int, snapshot: Snapshot, directory: ObjectIndex, facts: PollInputs | None = None
+) -> Snapshot:
+    """Return the snapshot with consumer lag, consumer state and failure columns added to its queue table.
+
+    `directory` must contain every queue in the snapshot. If a column can't be computed, the error is logged and the
+    column is left out, so that the rest of the snapshot can still be stored.
+    """
+    if snapshot.at_ms <= _computed_ms[broker_id]:
+        # Recent history was deleted, or the clock was set back after a poll that was not stored.
+        time_lag_tracker.reset_tracker(broker_id)
+        protocol_gaps.reset_tracker(broker_id)
+    _computed_ms[broker_id] = snapshot.at_ms
+    columns: dict[str, Column] = {}
+    facts = facts or PollInputs()
+    last_ms = facts.last.at_ms if facts.last is not None else None
+    every_ms = BEAT_MS
+    stopped: list[StoppedReading] = []
+    try:
+        snapshot, every_ms = protocol_gaps.discard_incomplete_outflow_counters(
+            snapshot, directory, facts.protocols, facts.last
+        )
+        stopped = find_stopped_readings(snapshot, facts.last, facts.stream_positions)
+        listed = find_listed_lags(snapshot, facts.stream_positions, is_exported=facts.live)
+        snapshot = add_unread_messages(snapshot, listed, stopped)
+        columns |= time_lag_tracker.compute_lag_columns(
+            broker_id, snapshot, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
+        )
+        snapshot = protocol_gaps.discard_incomplete_publish_counters(snapshot, directory)
+    except Exception:
+        time_lag_tracker.reset_tracker(broker_id)
+        logger.exception("Broker %s: the consumer lag could not be computed by a fault in Warren", broker_id)
+    try:
+        columns[consumer_state_tracker.STATE] = consumer_state_tracker.compute_consumer_states(
+            broker_id, snapshot, directory, every_ms, _list_collected_queues(facts.last)
+        )
+        columns[consumer_state_tracker.TENTATIVE] = consumer_state_tracker.get_tentative_flags(
+            broker_id, snapshot.table(Kind.QUEUE).slots
+        )
+        correct_consumer_states(columns, stopped, consumer_state_tracker.get_work_hints(broker_id))
+    except Exception:
+        logger.exception("Broker %s: consumers' states could not be computed by a fault in Warren", broker_id)
+    try:
+        columns |= compute_failure_columns(snapshot, directory, facts.last)
+    except Exception:
+        logger.exception("Broker %s: failure states could not be computed by a fault in Warren", broker_id)
+    _mark_lag_in_loops(columns)
+    table = snapshot.table(Kind.QUEUE)
+    queues = Table(table.slots, {**table.columns, **columns})
+    return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+
+
+def _list_collected_queues(last: Snapshot | None) -> list[int]:
+    """Return the IDs of the collected queues on which no application is working."""
+    if last is None or COLLECTED not in last.table(Kind.QUEUE).columns:
+        return []
+    table = last.table(Kind.QUEUE)
+    is_idle = table.column(consumer_state_tracker.STATE) == ConsumerState.IDLE
+    slots: list[int] = table.slots[(table.column(COLLECTED) >= 0) & is_idle].tolist()
+    return slots
+
+
+def _mark_lag_in_loops(columns: dict[str, Column]) -> None:
+    """Mark the lag as a lower bound during a redelivery loop, because newer messages overtake the looping one."""
+    if "failure_state" in columns and "lag_source" in columns:
+        source = columns["lag_source"]
+        is_counted = (source == LagSource.COUNTERS) | (source == LagSource.ABOUT)
+        loops = columns["failure_state"] == FailureState.REDELIVERY_LOOP
+        columns["lag_source"] = np.where(loops & is_counted, float(LagSource.AT_LEAST), source)

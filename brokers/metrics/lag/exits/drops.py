@@ -1,0 +1,197 @@
+"""Follows each queue whose messages vanish at once, until it is known whether they were consumed."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from functools import cache, partial
+
+import msgspec
+import numpy as np
+
+from brokers.core.clock import MINUTE_MS
+from brokers.metrics.lag.exits import frames as polls
+from brokers.metrics.lag.exits.routes import ExitSettings
+from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
+from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.metrics import DISCARDED, Kind
+from brokers.rabbitmq.dead_letter_routes import Reason
+
+# A consumer can finish this many messages without a trace, just before its queue or node stops.
+_IN_FLIGHT = 4
+# A queue that wasn't visible for this long may have been drained unseen.
+_BLIND_MS = 10 * MINUTE_MS
+# A node reports partial depths while it recovers its queues.
+_RECOVERY_MS = 45_000
+
+
+class Drop(msgspec.Struct, omit_defaults=True):
+    """A queue that had `depth` messages at `seen_ms`, and far fewer or an unknown number at `noticed_ms`."""
+
+    slot: int
+    depth: float
+    seen_ms: int
+    noticed_ms: int
+    # The deliveries just before `seen_ms`, which `depth` may not reflect.
+    leaving: float
+    # The queue's delivery counter at that time, or NaN.
+    delivered: float
+    # Since when the queue has been reporting its depth again.
+    back_ms: int | None = None
+    # How many messages the broker's own counters can account for. None until those have caught up.
+    accounted: float | None = None
+    is_restart: bool = False
+    is_reset: bool = False
+
+
+def get_margin_ms(snapshot: LatestSnapshot) -> int:
+    """Return how far apart in time a queue's depth and counters can be."""
+    return 2 * int(np.fmax(1000 * snapshot.table(Kind.BROKER).get_value(0, "statistics_interval"), BEAT_MS))
+
+
+def find_drops(
+    frames: Sequence[Snapshot], snapshot: LatestSnapshot, margin_ms: int, *, is_restart: bool
+) -> Iterator[Drop]:
+    """Yield the drops between the last two of `frames`. Most polls have none."""
+    before, after = frames[-2:]
+    slots = before.table(Kind.QUEUE).slots
+    depths = polls.read_queues(before, slots, TOTAL)
+    rest = polls.read_queues(after, slots, TOTAL)
+    rows = np.flatnonzero((depths > 0) & ~(rest >= depths))
+    if not len(rows):
+        return
+    counted = polls.select_counted(frames[:-1])
+    counted = list(polls.select_covering(counted, counted[-1].at_ms - margin_ms, before.at_ms)) if counted else []
+    leaving = polls.count_outflow(counted, slots[rows])
+    delivered = polls.read_queues(counted[-1] if counted else before, slots[rows], "delivered")
+    falls = depths[rows] - np.nan_to_num(rest[rows])
+    if COLLECTED_TOTAL in after.table(Kind.QUEUE).columns:
+        # Messages that Warren collected haven't vanished.
+        with_collected = include_collected(partial(polls.read_queues, before, slots[rows]), TOTAL)
+        falls = np.fmin(falls, with_collected - polls.read_queues(after, slots[rows], COLLECTED_TOTAL))
+    for index in np.flatnonzero(falls > leaving).tolist():
+        row = rows[index]
+        slot = int(slots[row])
+        # A purge leaves the unacked messages, and a restart leaves the persistent ones.
+        if is_restart or not falls[index] < rest[row] - snapshot.table(Kind.QUEUE).get_value(slot, "unacked"):
+            yield Drop(
+                slot,
+                depth=float(depths[row]),
+                seen_ms=before.at_ms,
+                noticed_ms=after.at_ms,
+                leaving=float(leaving[index]),
+                delivered=float(delivered[index]),
+                back_ms=None if np.isnan(rest[row]) else after.at_ms,
+            )
+
+
+class DropJudge:
+    """Counts the messages of a drop that nothing accounts for."""
+
+    def __init__(self, snapshot: LatestSnapshot, margin_ms: int) -> None:
+        self._snapshot = snapshot
+        self._margin_ms = margin_ms
+        self._counted = polls.select_counted(snapshot.recent)
+        self._counted_ms = self._counted[-1].at_ms if self._counted else snapshot.at_ms
+        self._measure = cache(partial(polls.measure_broker_count, snapshot.recent))
+
+    def is_settled(self, drop: Drop) -> bool:
+        """Return whether the counters have caught up with a drop."""
+        wait_ms = max(3 * self._margin_ms, _RECOVERY_MS * drop.is_restart)
+        return self._counted_ms >= (drop.back_ms or drop.noticed_ms) + wait_ms
+
+    def find_consumed(self, drops: Sequence[Drop]) -> set[int]:
+        """Return the IDs of the queues whose own counters cover their drop. This is the common case, in bulk."""
+        groups: dict[int, list[Drop]] = {}
+        for drop in sorted(drops, key=lambda drop: drop.slot):
+            groups.setdefault(drop.seen_ms, []).append(drop)
+        consumed: set[int] = set()
+        for seen_ms, group in groups.items():
+            slots = np.array([drop.slot for drop in group], dtype=np.uint32)
+            frames = polls.select_covering(self._counted, seen_ms, group[0].noticed_ms + self._margin_ms)
+            is_covered = polls.count_outflow(frames, slots) >= [drop.depth - drop.leaving for drop in group]
+            consumed.update(slots[is_covered].tolist())
+        return consumed
+
+    def count_accounted(self, drop: Drop, own: ExitSettings, targets: Sequence[int]) -> float:
+        """Count the messages that may have expired, been dead-lettered, or gone to a client such as a shovel."""
+        period = (drop.seen_ms - self._margin_ms, drop.noticed_ms + self._margin_ms)
+        surges = [self._measure(counter, *period)[not math.isnan(drop.delivered)] for counter in polls.OUTFLOWS]
+        accounted = float(np.nan_to_num(surges).max())
+        is_gone = drop.back_ms is None
+        if is_gone:
+            # A deleted queue's counters can outlast its depth.
+            after = polls.select_covering(self._counted, drop.seen_ms, self._counted_ms)
+            accounted += float(polls.count_outflow(after, np.array([drop.slot], dtype=np.uint32))[0])
+        # Only a delivered message can be rejected, and deliveries since the drop are counted elsewhere.
+        for reason in Reason if drop.delivered > 0 else (Reason.EXPIRED, Reason.MAXLEN):
+            discarded = DISCARDED.get((reason, own.detail.type or ""), "")
+            total, surge = self._measure(discarded if own.lacks_exchange else f"dead_lettered_{reason}", *period)
+            if reason is Reason.EXPIRED and own.ttl_s < math.inf:
+                may_be_due = not (is_gone or drop.is_restart) or own.ttl_s * 1000 <= period[1] - period[0]
+                accounted = max(accounted, drop.depth * may_be_due if math.isnan(total) else total)
+            elif reason is Reason.MAXLEN:
+                # A new length limit cuts a queue short before Warren has read the limit, but doesn't empty the queue.
+                is_cut = self._snapshot.table(Kind.QUEUE).get_value(drop.slot, "ready") > 0
+                accounted = float(np.fmax(accounted, surge * is_cut))
+            else:
+                accounted = float(np.fmax(accounted, surge))
+        frames = polls.select_covering(self._snapshot.recent, *period)
+        if targets and frames:
+            slots = np.array(sorted(targets), dtype=np.uint32)
+            growth = include_collected(partial(polls.read_queues, frames[-1], slots), TOTAL)
+            growth -= include_collected(partial(polls.read_queues, frames[0], slots), TOTAL)
+            # A collected queue's outflow is already part of its growth.
+            is_collected = polls.read_queues(frames[-1], slots, COLLECTED_TOTAL) >= 0
+            outflow = np.where(is_collected, 0, polls.count_outflow(frames, slots))
+            accounted = max(accounted, float((np.fmax(growth, 0) + outflow).max()))
+        return accounted
+
+    def count_deleted(self, drop: Drop, own: ExitSettings, gone_ms: int) -> int:
+        """Return how many messages a deleted queue still had, or 0 if it may have been drained."""
+        hidden_ms = (drop.noticed_ms if own.detail.state == "down" else gone_ms) - drop.seen_ms
+        is_consumed = bool(own.detail.last_clients) or drop.delivered > 0
+        if is_consumed and hidden_ms > _BLIND_MS and not drop.is_restart:
+            return 0
+        # The consumers went on until the deletion.
+        unseen = 1 if drop.is_restart else (drop.noticed_ms - drop.seen_ms) / self._margin_ms
+        return _confirm(drop, own, drop.depth, drop.depth - drop.leaving * (1 + unseen))
+
+    def count_emptied(self, drop: Drop, own: ExitSettings) -> int | None:
+        """Return how many messages left an existing queue undelivered, or None if its counters are missing or late."""
+        slots = np.array([drop.slot], dtype=np.uint32)
+        back_ms = drop.back_ms or drop.noticed_ms
+        after = [frame for frame in self._counted if frame.at_ms >= back_ms]
+        if not after or own.detail.type == "stream":
+            return None
+        first = polls.read_queues(after[0], slots, "delivered")[0]
+        is_consumed = bool(own.detail.last_clients) or first > 0 or drop.delivered > 0
+        if is_consumed and (math.isnan(first + drop.delivered) or back_ms - drop.seen_ms > _BLIND_MS):
+            return None
+        around = polls.select_covering(self._counted, drop.seen_ms, self._counted_ms)
+        published = np.array([polls.read_queues(frame, slots, "published")[0] for frame in around])
+        drop.is_reset = bool(first < drop.delivered or (np.diff(published[~np.isnan(published)]) < 0).any())
+        between = np.nan_to_num(first if drop.is_reset or drop.is_restart else first - drop.delivered)
+        outflow = max(between + polls.count_outflow(after, slots)[0], polls.count_outflow(around, slots)[0])
+        # The last depth that the counters are sure to cover. Counting too few publishes errs on the safe side.
+        frames = [
+            one for one in self._snapshot.recent if back_ms <= one.at_ms <= self._counted_ms - self._margin_ms // 2
+        ]
+        if not frames:
+            return None
+        earlier = [frame for frame in after if frame.at_ms <= frames[-1].at_ms - self._margin_ms // 2]
+        inflow = polls.count_increase(earlier, slots, "published")[0]
+        depths = [polls.read_queues(frame, slots, TOTAL)[0] for frame in frames]
+        missing = drop.depth + inflow - depths[-1] - outflow - drop.leaving * (1 + drop.is_restart)
+        fall = drop.depth - max(min(depths), depths[-1] - polls.count_increase(after, slots, "published")[0])
+        return _confirm(drop, own, fall - between, missing)
+
+
+def _confirm(drop: Drop, own: ExitSettings, estimate: float, at_least: float) -> int:
+    """Return the estimated loss, if the loss is certain and is a large part of the drop."""
+    accounted = drop.accounted or 0
+    tolerance = _IN_FLIGHT if own.detail.last_clients or drop.delivered > 0 else 0
+    is_certain = min(estimate, at_least) - accounted > max(tolerance, estimate / 4)
+    return round(estimate) if is_certain else 0

@@ -1,0 +1,91 @@
+"""Stores synthetic metric history for the demo and for simulations."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.metrics.series import blocks, spans
+from brokers.metrics.series.columns import Floats
+from brokers.metrics.series.levels import Level
+from brokers.metrics.series.metrics import RATES, Kind
+from brokers.metrics.series.samples import SampleTimes
+
+_CADENCE_MS = 5_000
+# Sorted object IDs, and for each metric a matrix with one row per object and one column per sample.
+Objects = tuple[NDArray[np.uint32], Mapping[str, Floats]]
+
+
+def get_sample_interval_ms(level: Level) -> int:
+    return level.resolution_ms or _CADENCE_MS
+
+
+def write_synthetic_history(
+    broker_id: int, kind: Kind, slots: NDArray[np.uint32], level: Level, start_ms: int, averages: Mapping[str, Floats]
+) -> None:
+    """Store generated metric values as a broker's history, for demos and simulations.
+
+    `averages` maps each metric to a matrix with one row per object ID in `slots` and one column per sample. `slots`
+    must be sorted, and `start_ms` must be a multiple of `level.window_ms`.
+
+    Raises `WindowConflictError` if history is already stored for the same period.
+    """
+    if start_ms % level.window_ms:
+        raise ValueError(f"{start_ms} is not the start of a {level.name} window")
+    per_window = level.window_ms // level.resolution_ms
+    for first in range(0, next(iter(averages.values())).shape[1], per_window):
+        window = {name: values[:, first : first + per_window] for name, values in averages.items()}
+        window_ms = start_ms + first * level.resolution_ms
+        write_synthetic_window(broker_id, level, window_ms, window_ms + level.window_ms, {kind: (slots, window)})
+
+
+def write_synthetic_window(
+    broker_id: int, level: Level, start_ms: int, end_ms: int, objects: Mapping[Kind, Objects]
+) -> None:
+    """Store one window of generated values. Rollups require gauges and rates, and RAW requires gauges and counters."""
+    [count] = {values.shape[1] for _, metrics in objects.values() for values in metrics.values()}
+    new = [
+        _build_block(kind, group, slots, slots // blocks.GROUP == group, level, metrics)
+        for kind, (slots, metrics) in objects.items()
+        for group in np.unique(slots // blocks.GROUP).tolist()
+    ]
+    polls = _build_sample_times(level, start_ms, count)
+    spans.save_history_period(broker_id, spans.NewHistoryPeriod(level, start_ms, end_ms, polls, new))
+
+
+def _build_sample_times(level: Level, start_ms: int, count: int) -> SampleTimes:
+    interval_ms = get_sample_interval_ms(level)
+    return SampleTimes(
+        times_ms=start_ms + np.arange(1, count + 1) * interval_ms - _CADENCE_MS,
+        cadences_ms=np.full(count, _CADENCE_MS),
+        complete=np.ones(count, np.bool_),
+        polls=np.full(count, interval_ms // _CADENCE_MS),
+        resolution_ms=np.full(count, level.resolution_ms),
+    )
+
+
+def _build_block(
+    kind: Kind,
+    group: int,
+    slots: NDArray[np.uint32],
+    rows: NDArray[np.bool_],
+    level: Level,
+    averages: Mapping[str, Floats],
+) -> spans.NewBlock:
+    shape = next(iter(averages.values()))[rows].shape
+    polls = get_sample_interval_ms(level) // _CADENCE_MS
+    builder = blocks.BlockBuilder(slots[rows], shape[1])
+    builder.add(blocks.PRESENCE, np.full(shape, float(polls)))
+    for name, all_values in averages.items():
+        values = all_values[rows]
+        if level is Level.RAW:
+            builder.add(name, values)
+            continue
+        weight = np.where(np.isnan(values), 0.0, level.resolution_ms if name in RATES else polls)
+        total = np.nan_to_num(values) * (weight / 1000 if name in RATES else weight)
+        last = np.cumsum(total, axis=1) if name in RATES else values
+        for field, column in {"last": last, "low": values, "high": values, "total": total, "weight": weight}.items():
+            builder.add(f"{RATES.get(name, name)}:{field}", column)
+    return spans.NewBlock(kind, group, builder.to_bytes(), builder.known)

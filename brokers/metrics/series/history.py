@@ -1,0 +1,346 @@
+"""Reads a broker's stored metric history for a time range, a batch of objects at a time."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.metrics.series import block_totals, blocks, snapshots, sql
+from brokers.metrics.series.columns import CorruptBlockError, Floats
+from brokers.metrics.series.coverage import TimeRangeWithResolution, choose_resolution_per_subrange
+from brokers.metrics.series.history_segment import (
+    ALL_FIELDS,
+    CONTEXT_MS,
+    LONG_CONTEXT_MS,
+    HistorySegment,
+    OpenBlocks,
+    Tables,
+    build_segment,
+)
+from brokers.metrics.series.levels import Level, choose_resolution_for_interval
+from brokers.metrics.series.metrics import RATES, SELDOM, WITH_COUNTERS, Kind, MetricType
+from brokers.metrics.series.models import Block
+from brokers.metrics.series.samples import (
+    MetricSamples,
+    MetricSum,
+    SampleTimes,
+    aggregate_samples,
+    concatenate_sample_times,
+    concatenate_samples,
+    get_metric_type,
+)
+from brokers.metrics.series.snapshots import HistoryMovedError
+from brokers.metrics.series.spans import HistoryPeriodRow, check_history_periods_exist, list_history_periods
+from brokers.metrics.series.store import load_metric_intervals
+
+logger = logging.getLogger(__name__)
+
+# The maximum number of samples in memory across all metrics. Each takes five floats, and twice that during computation.
+_CELLS_AT_ONCE = 2_000_000
+_ATTEMPTS = 6
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryChunk:
+    """The metric samples of one batch of objects.
+
+    A sample can summarize several polls. For each object and sample, `presence` is the number of those polls in which
+    the object existed.
+    """
+
+    slots: NDArray[np.uint32]
+    presence: Floats
+    cells: dict[str, MetricSamples]
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """One broker's metric history over a time range. The values are loaded on demand."""
+
+    broker_id: int
+    ticks: SampleTimes
+    segments: Sequence[HistorySegment]
+
+    def iter_chunks(
+        self,
+        kind: Kind,
+        slots: Sequence[int] | None,
+        metrics: Sequence[str],
+        fields: frozenset[str] = ALL_FIELDS,
+        *,
+        as_one: bool = False,
+        step_ms: int = 0,
+    ) -> Iterator[HistoryChunk]:
+        """Yield the metric history of the given objects, one batch of objects at a time.
+
+        - `slots`: the object IDs, or None for all objects. A requested object is included even if it has no data.
+        - `fields`: the statistics to compute, such as `low` and `high`.
+        - `as_one`: if true, each part of the history that has a single resolution is summarized as one sample. The
+          batches' `presence` counts are then NaN.
+        - `step_ms`: if set, samples are merged into intervals of this length, aligned to the Unix epoch.
+
+        Raises `HistoryMovedError` if the history is compacted during the read.
+        """
+        tables = [list(snapshots.iter_snapshot_metrics(segment.rows, kind, metrics)) for segment in self.segments]
+        chosen = None if slots is None else np.unique(np.asarray(slots, dtype=np.uint32))
+        for chunk, open_blocks in self._load_blocks_in_batches(kind, chosen, tables, 1 if as_one else len(metrics)):
+            chunk_slots = (
+                _list_object_ids_with_data(chunk, open_blocks, tables)
+                if chosen is None
+                else _select_object_ids_in_groups(chosen, chunk)
+            )
+            if len(chunk_slots):
+                yield self._read_chunk(
+                    kind, chunk_slots, metrics, open_blocks, tables, fields, as_one=as_one, step_ms=step_ms
+                )
+
+    def list_object_ids(self, kind: Kind) -> NDArray[np.uint32]:
+        """Return the sorted IDs of all objects of one kind. May raise `HistoryMovedError`."""
+        tables = [list(snapshots.iter_snapshot_metrics(segment.rows, kind, ())) for segment in self.segments]
+        chunks = self._load_blocks_in_batches(kind, None, tables, 1)
+        by_chunk = [_list_object_ids_with_data(chunk, open_blocks, tables) for chunk, open_blocks in chunks]
+        return np.concatenate([np.empty(0, dtype=np.uint32), *by_chunk])
+
+    def iter_storage_blocks(self, kind: Kind) -> Iterator[tuple[int, OpenBlocks]]:
+        """Yield (group number, storage blocks) for each group of up to 64 objects that are stored together.
+
+        Raises `HistoryMovedError` if the history is compacted during the read.
+        """
+        for group in self._list_object_group_numbers(kind, ()):
+            if open_blocks := self._load_storage_blocks(kind, np.array([group])):
+                yield int(group), open_blocks
+
+    def add_metric_values_to_totals(
+        self, kind: Kind, slots: Sequence[int], metrics: Sequence[str], sums: Mapping[str, MetricSum]
+    ) -> None:
+        """Add the metric values of the given objects to the running totals in `sums`.
+
+        Raises `HistoryMovedError` if the history is compacted during the read.
+        """
+        if not sums:
+            return
+        tables = [list(snapshots.iter_snapshot_metrics(segment.rows, kind, metrics)) for segment in self.segments]
+        chosen = np.unique(np.asarray(slots, dtype=np.uint32))
+        for chunk, open_blocks in self._load_blocks_in_batches(kind, chosen, tables, len(metrics)):
+            chunk_slots = _select_object_ids_in_groups(chosen, chunk)
+            for name, total in sums.items():
+                stored = RATES.get(name, name)
+                left = (
+                    block_totals.add_gauge_values_to_total(
+                        self.segments, kind, chunk_slots, name, open_blocks, tables, total
+                    )
+                    if len(chunk_slots) > 1
+                    else chunk_slots
+                )
+                if len(left):
+                    part = self._read_chunk(kind, left, [stored], open_blocks, tables)
+                    total.add_object_batch(part.cells[stored], part.presence)
+
+    def _load_blocks_in_batches(
+        self, kind: Kind, chosen: NDArray[np.uint32] | None, tables: Sequence[Tables], metrics: int
+    ) -> Iterator[tuple[NDArray[np.integer], OpenBlocks]]:
+        """Load the stored metric data for a few objects at a time, to limit memory use."""
+        groups = self._list_object_group_numbers(kind, tables) if chosen is None else np.unique(chosen // blocks.GROUP)
+        samples = sum(len(segment.ticks) for segment in self.segments)
+        many = max(1, _CELLS_AT_ONCE // max(1, samples * blocks.GROUP * metrics))
+        for begin in range(0, len(groups), many):
+            chunk = groups[begin : begin + many]
+            yield chunk, self._load_storage_blocks(kind, chunk)
+
+    def _read_chunk(
+        self,
+        kind: Kind,
+        slots: NDArray[np.uint32],
+        metrics: Sequence[str],
+        open_blocks: OpenBlocks,
+        tables: Sequence[Tables],
+        fields: frozenset[str] = ALL_FIELDS,
+        *,
+        as_one: bool = False,
+        step_ms: int = 0,
+    ) -> HistoryChunk:
+        if as_one:
+            by_piece = [
+                _aggregate_metrics_over_segment(segment, kind, slots, metrics, open_blocks, table, fields)
+                for segment, table in zip(self.segments, tables, strict=True)
+                if len(segment.ticks) > segment.first
+            ]
+        else:
+            by_piece = [
+                segment.read_metric_samples(kind, slots, metrics, open_blocks, table, fields, step_ms)
+                for segment, table in zip(self.segments, tables, strict=True)
+            ]
+        return HistoryChunk(
+            slots,
+            np.concatenate([presence for presence, _ in by_piece], axis=1) if len(by_piece) > 1 else by_piece[0][0],
+            {name: concatenate_samples([cells[name] for _, cells in by_piece]) for name in metrics},
+        )
+
+    def _list_history_period_ids(self) -> list[int]:
+        # Two segments can share a span if the time between them is read at another resolution.
+        return list(dict.fromkeys(source.span_id for segment in self.segments for source in segment.sources))
+
+    def _list_object_group_numbers(self, kind: Kind, tables: Sequence[Tables]) -> NDArray[np.int64]:
+        stored = Block.objects.filter(span_id__in=self._list_history_period_ids(), kind=str(kind)).values_list(
+            "group", flat=True
+        )
+        groups = set(stored.distinct())
+        check_history_periods_exist(self._list_history_period_ids())
+        for slots in snapshots.list_object_id_arrays(chain(*tables)):
+            groups.update(np.unique(slots // blocks.GROUP).tolist())
+        return np.array(sorted(groups), dtype=np.int64)
+
+    def _load_storage_blocks(self, kind: Kind, groups: NDArray[np.integer]) -> OpenBlocks:
+        ids = self._list_history_period_ids()
+        open_blocks: dict[tuple[int, int], blocks.StorageBlock] = {}
+        if not ids or not len(groups):
+            return open_blocks
+        without_blocks = set(ids)
+        for span_id, group, payload in sql.iter_block_rows(ids, str(kind), groups.tolist()):
+            without_blocks.discard(span_id)
+            try:
+                open_blocks[span_id, group] = blocks.decode_block(payload, group)
+            except CorruptBlockError as error:
+                # A corrupt block is treated as a gap.
+                logger.warning("A block of span %s can't be read: %s", span_id, error)
+        if without_blocks:
+            check_history_periods_exist(list(without_blocks))
+        return open_blocks
+
+
+def open_history(
+    broker_id: int,
+    start_ms: int,
+    end_ms: int,
+    step_ms: int = 1,
+    *,
+    context_ms: int = CONTEXT_MS,
+) -> History:
+    """Return a History for reading a broker's metrics from `start_ms` through `end_ms`.
+
+    - `step_ms`: the desired interval between samples, which determines the resolution.
+    - `context_ms`: how much extra history to load before `start_ms`. Rates at the start of the range are computed from
+      these earlier samples.
+    """
+    rows = snapshots.list_snapshot_rows(broker_id, start_ms - context_ms, end_ms)
+    spans: list[HistoryPeriodRow] = []
+
+    def load_windows(level: Level, from_ms: int, until_ms: int) -> list[tuple[int, int]]:
+        loaded = list_history_periods(
+            broker_id, from_ms - (context_ms if level is Level.RAW else 0), until_ms, (level,)
+        )
+        known = {span.id for span in spans}
+        spans.extend(span for span in loaded if span.id not in known)
+        return [(span.start_ms, span.end_ms) for span in loaded]
+
+    stretches = choose_resolution_per_subrange(
+        load_windows, start_ms, end_ms + 1, choose_resolution_for_interval(step_ms)
+    )
+    segments = [build_segment(stretch, spans, rows, context_ms) for stretch in stretches]
+    return build_history(broker_id, segments)
+
+
+def build_history(broker_id: int, segments: Sequence[HistorySegment]) -> History:
+    """Combine consecutive segments into one History.
+
+    Empty segments are dropped, except that the first segment is kept if all of them are empty.
+    """
+    kept = [segment for segment in segments if len(segment.ticks) > segment.first] or list(segments[:1])
+    return History(broker_id, concatenate_sample_times([segment.times_in_range for segment in kept]), kept)
+
+
+def compute_lookback_ms(broker_id: int, metrics: Sequence[str]) -> int:
+    """Return how much history before the start of a query is needed to compute these metrics, in milliseconds."""
+    # Consumer counts and the gauges fetched with counters are in most polls, except on very large brokers.
+    if not (SELDOM - WITH_COUNTERS - {"consumers"}).isdisjoint(metrics):
+        return LONG_CONTEXT_MS
+    slow_metrics = {RATES.get(name, name) for name in metrics if name in RATES or name in SELDOM}
+    if not slow_metrics:
+        return 0
+    intervals = load_metric_intervals(broker_id)
+    every_ms = max((every for name, every in intervals.items() if name.partition(".")[2] in slow_metrics), default=0)
+    usual_ms = CONTEXT_MS if any(name in RATES for name in metrics) else 0
+    return max(usual_ms, min(LONG_CONTEXT_MS, int(2.5 * every_ms)))
+
+
+def open_history_at_resolution(broker_id: int, level: Level, start_ms: int, end_ms: int) -> History:
+    """Open a broker's history in [start_ms, end_ms), using only the resolution `level`."""
+    rows = snapshots.list_snapshot_rows(broker_id, start_ms - LONG_CONTEXT_MS, end_ms - 1) if level is Level.RAW else []
+    spans = list_history_periods(broker_id, start_ms - LONG_CONTEXT_MS, end_ms, (level,))
+    return build_history(
+        broker_id, [build_segment(TimeRangeWithResolution(level, start_ms, end_ms), spans, rows, LONG_CONTEXT_MS)]
+    )
+
+
+def _aggregate_metrics_over_segment(
+    segment: HistorySegment,
+    kind: Kind,
+    slots: NDArray[np.uint32],
+    metrics: Sequence[str],
+    open_blocks: OpenBlocks,
+    tables: Tables,
+    fields: frozenset[str],
+) -> tuple[Floats, dict[str, MetricSamples]]:
+    quick = {
+        name: block_totals.aggregate_metric_per_object(segment, kind, name, slots, open_blocks, tables)
+        for name in metrics
+    }
+    by_metric = {name: cells for name, cells in quick.items() if cells is not None}
+    others = [name for name in metrics if name not in by_metric]
+    # Presence is not computed for a whole range.
+    presence = np.full((len(slots), 1), np.nan)
+    for name in others:
+        # Most counters are constant, so compute one and reuse the result.
+        still = np.full(len(slots), np.nan)
+        if segment.level is Level.RAW and get_metric_type(kind, name) is MetricType.COUNTER:
+            still = block_totals.find_values_constant_over_time(segment, name, slots, open_blocks, tables)
+        alike = ~np.isnan(still)
+        like = np.where(alike, slots[np.argmax(alike)], slots)
+        distinct = np.unique(like)
+        _, read = segment.read_metric_samples(kind, distinct, [name], open_blocks, tables, fields)
+        cells = aggregate_samples(read[name], np.zeros(1, dtype=np.intp), fields)
+        by_metric[name] = cells.select_objects(np.searchsorted(distinct, like))
+        by_metric[name].last[alike, 0] = still[alike]
+    return presence, by_metric
+
+
+def _select_object_ids_in_groups(slots: NDArray[np.uint32], groups: NDArray[np.integer]) -> NDArray[np.uint32]:
+    """Return the object IDs in `slots` whose group number is between `groups[0]` and `groups[-1]`, inclusive.
+
+    An object's group number is its ID divided by 64, rounded down. Both arrays must be sorted.
+    """
+    begin, end = slots.searchsorted((int(groups[0]) * blocks.GROUP, (int(groups[-1]) + 1) * blocks.GROUP))
+    return slots[begin:end]
+
+
+def _list_object_ids_with_data(
+    groups: NDArray[np.integer],
+    open_blocks: OpenBlocks,
+    tables: Sequence[Tables],
+) -> NDArray[np.uint32]:
+    parts = [block.slots for block in open_blocks.values()]
+    parts += [
+        slots[np.isin(slots // blocks.GROUP, groups)] for slots in snapshots.list_object_id_arrays(chain(*tables))
+    ]
+    return np.unique(np.concatenate(parts)) if parts else np.empty(0, dtype=np.uint32)
+
+
+def retry_read_if_history_compacted(read: Callable[[], T]) -> T:
+    """Call `read`, and retry if the history is compacted while it is being read.
+
+    Reads run several queries outside a transaction, so compaction can occasionally replace rows between two queries.
+    """
+    for _ in range(_ATTEMPTS - 1):
+        try:
+            return read()
+        except HistoryMovedError:
+            continue
+    return read()

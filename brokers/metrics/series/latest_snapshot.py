@@ -1,0 +1,462 @@
+"""Caches each broker's latest snapshot with its current rates, object names and sparkline data.
+
+Each web process decodes a snapshot once, then serves all pages and live updates from this cache. Checking for a newer
+snapshot takes one cheap query. Cached snapshots are immutable, so the data can't change while a page is being rendered.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.core.by_broker import BrokerCache
+from brokers.core.clock import HOUR_MS
+from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
+from brokers.metrics.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
+from brokers.metrics.series.compact import KEEP_MS
+from brokers.metrics.series.current import (
+    compute_current_rate,
+    compute_total_messages,
+    find_common_indexes,
+    get_metric_values_for_objects,
+)
+from brokers.metrics.series.metrics import DISCARDED, RATES, SELDOM, STOCKS, Kind, list_stored_metric_names
+from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.metrics.series.past_snapshots import read_snapshots_at
+from brokers.metrics.series.rates import GAP_CADENCES, HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
+from brokers.metrics.series.store import load_metric_intervals
+from brokers.registry.slots import KnownObject, ObjectIndex
+
+logger = logging.getLogger(__name__)
+
+# A sparkline covers this long, with one point every SPARK_STEP_MS.
+SPARK_SPAN_MS = HOUR_MS
+SPARK_STEP_MS = 60_000
+SPARK_POINTS = SPARK_SPAN_MS // SPARK_STEP_MS + 1
+# How long snapshots are kept for current rates. For infrequent counters, this many reading intervals are kept.
+_RECENT_SPAN_MS = 130_000
+_KEPT_READINGS = 2.5
+
+
+@dataclass(frozen=True, slots=True)
+class LatestMetrics:
+    """The current metric values for one kind of object, with one row per object, sorted by ID."""
+
+    slots: NDArray[np.uint32]
+    objects: list[KnownObject]
+    columns: dict[str, NDArray[np.float64]]
+    # For metrics that are not read in every poll, the time when they were read (Unix milliseconds).
+    read_ms: dict[str, int] = field(default_factory=dict)
+
+    def get_metric_values(self, name: str) -> NDArray[np.float64]:
+        """Return a metric's value for every object. All values are NaN if the metric is missing."""
+        values = self.columns.get(name)
+        return values if values is not None else np.full(len(self.slots), np.nan)
+
+    def find_row(self, slot: int) -> int | None:
+        """Return an object's row index, or None if the object is not in this snapshot."""
+        # To search for a Python integer, NumPy would first convert the whole array.
+        slots = self.slots.data
+        index = bisect_left(slots, slot)
+        return index if index < len(slots) and slots[index] == slot else None
+
+    def get_value(self, slot: int, name: str) -> float:
+        """Return one object's value for a metric, or NaN if unknown."""
+        row = self.find_row(slot)
+        return float("nan") if row is None else float(self.get_metric_values(name)[row])
+
+
+@dataclass(frozen=True, slots=True)
+class LatestSnapshot:
+    """A broker's latest snapshot, with recent history for rates and sparklines.
+
+    The sparkline history has one snapshot per minute for the last hour, oldest first.
+    """
+
+    broker_id: int
+    snapshot_id: int
+    at_ms: int
+    cadence_ms: int
+    complete: bool
+    tables: dict[Kind, LatestMetrics]
+    spark_times_ms: NDArray[np.int64]
+    spark_frames: tuple[Snapshot, ...]
+    # The snapshots of the last two minutes, reduced to counters, consumer states and `total`.
+    recent: tuple[Snapshot, ...] = ()
+    # Derived columns by kind and metric, cached by brokers.metrics.current_values.
+    memo: dict[tuple[Kind, str], NDArray[np.float64]] = field(default_factory=dict, compare=False)
+
+    @classmethod
+    def without_metrics(cls, broker_id: int, at_ms: int) -> LatestSnapshot:
+        return cls(
+            broker_id,
+            0,
+            at_ms,
+            cadence_ms=0,
+            complete=False,
+            tables={},
+            spark_times_ms=np.empty(0, dtype=np.int64),
+            spark_frames=(),
+        )
+
+    def table(self, kind: Kind) -> LatestMetrics:
+        """Return the table for a kind of object, or an empty table if there is none."""
+        table = self.tables.get(kind)
+        return table if table is not None else LatestMetrics(np.empty(0, dtype=np.uint32), [], {})
+
+    def get_last_counter_values(self, kind: Kind, counter: str) -> NDArray[np.float64]:
+        """Return each object's latest counter value, or NaN if it is unknown."""
+        table = self.table(kind)
+        read = next((snapshot for snapshot in reversed(self.recent) if counter in snapshot.table(kind).columns), None)
+        return (
+            table.get_metric_values(counter)
+            if read is None
+            else get_metric_values_for_objects(read.table(kind), table.slots, counter)
+        )
+
+    def get_recent_message_counts(self, kind: Kind, span_ms: int) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
+        """Return (timestamps, message counts) for every object over the last `span_ms` milliseconds.
+
+        If the period is under two minutes, each object has one count per poll. Otherwise, it has one count per minute,
+        followed by its current count.
+        """
+        since = self.at_ms - span_ms
+        snapshots = self.recent if span_ms < _RECENT_SPAN_MS else self.spark_frames
+        kept = [frame for frame in snapshots if since <= frame.at_ms < self.at_ms]
+        now = self.table(kind)
+        values = np.empty((len(now.slots), len(kept) + 1))
+        for place, snapshot in enumerate(kept):
+            values[:, place] = get_metric_values_for_objects(snapshot.table(kind), now.slots, TOTAL)
+        values[:, -1] = compute_total_messages({name: now.get_metric_values(name) for name in STOCKS})
+        return np.array([*(frame.at_ms for frame in kept), self.at_ms], dtype=np.int64), values
+
+    def build_sparklines(self, kind: Kind, slots: NDArray[np.uint32], metric: str) -> NDArray[np.float64]:
+        """Return a gauge metric's values over the last hour for each object, with one point per minute.
+
+        Points without data are NaN. For queues, only `ready`, `total` and `collected_total` are available.
+        """
+        times = np.append(self.spark_times_ms, self.at_ms)
+        values = np.full((len(slots), len(times)), np.nan)
+        now, searched = self.table(kind), None
+        tables = [snapshot.table(kind) for snapshot in self.spark_frames]
+        tables.append(Table(now.slots, {metric: now.get_metric_values(metric)}))
+        for column, table in zip(values.T, tables, strict=True):
+            if table.slots is not searched:
+                searched, (rows, targets) = table.slots, find_common_indexes(table.slots, slots)
+            if metric in table.columns:
+                column[targets] = table.columns[metric][rows]
+        points_ms = self.at_ms - np.arange(SPARK_POINTS - 1, -1, -1) * SPARK_STEP_MS
+        places = np.searchsorted(times, points_ms, side="right") - 1
+        # A point can be up to a minute old. Anything older than that plus a few poll intervals is a gap.
+        is_recent = (places >= 0) & (points_ms - times[places] <= SPARK_STEP_MS + GAP_CADENCES * self.cadence_ms)
+        return np.where(is_recent, values[:, places], np.nan)
+
+
+@dataclass(frozen=True, slots=True)
+class _CachedGaugeValue:
+    """The last value of a gauge that isn't fetched in every poll, and its expiry time."""
+
+    at_ms: int
+    until_ms: float
+    table: Table
+
+
+@dataclass(slots=True)
+class _Cache:
+    """One broker's cached state in this process."""
+
+    directory: ObjectIndex
+    newest: Snapshot | None = None
+    newest_id: int = 0
+    # Reduced snapshots: two minutes of counters and an hour of sparkline data.
+    recent: deque[Snapshot] = field(default_factory=deque)
+    sparks: deque[Snapshot] = field(default_factory=deque)
+    readings: dict[tuple[Kind, str], _CachedGaugeValue] = field(default_factory=dict)
+    # The intervals of metrics that are not in every snapshot, in milliseconds by `kind.metric`.
+    every_ms: dict[str, int] = field(default_factory=dict)
+    present: LatestSnapshot | None = None
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+
+_caches = BrokerCache(lambda broker_id: _Cache(ObjectIndex(broker_id)))
+
+
+def get_latest_snapshot(broker_id: int) -> LatestSnapshot | None:
+    """Return a broker's latest snapshot, or None if it has none. Costs one cheap query if nothing changed."""
+    cache = _caches[broker_id]
+    newest = (
+        StoredSnapshot.objects.filter(broker_id=broker_id)
+        .order_by("-id")
+        .values_list("id", "at_ms", "cadence_ms")
+        .first()
+    )
+    if newest is None:
+        _caches.evict(broker_id)
+        return None
+    cached = cache.present
+    if cached is not None and cached.snapshot_id == newest[0]:
+        return cached
+    with cache.lock:
+        cached = cache.present
+        if cached is not None and cached.snapshot_id == newest[0]:
+            return cached
+        cache.present = _refresh_cache(cache, *newest)
+        return cache.present
+
+
+def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
+    if cache.newest is not None and not 0 < at_ms - cache.newest.at_ms < KEEP_MS:
+        # The cache is so old that later snapshots may have been compacted, or future-dated history was deleted.
+        cache.newest, cache.recent, cache.sparks, cache.readings = None, deque(), deque(), {}
+    directory = cache.directory
+    directory.refresh()
+    cache.every_ms = load_metric_intervals(directory.broker_id)
+    begins = not cache.recent
+    newest = _load_new_snapshots(cache, snapshot_id, at_ms)
+    if newest is None:
+        return None
+    if begins:
+        # The older part of the hour is already in blocks.
+        first_ms = cache.sparks[0].at_ms if cache.sparks else at_ms
+        older = _load_sparklines_from_blocks(cache.directory.broker_id, at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, first_ms)
+        cache.sparks.extendleft(reversed(older))
+    for kind, table in newest.tables.items():
+        gone = directory.list_evictable_object_ids(kind, newest.at_ms)
+        directory.evict_objects(kind, np.setdiff1d(gone, table.slots).tolist() if gone else ())
+    tables = {kind: _build_latest_metrics(directory, kind, newest, cache) for kind in newest.tables}
+    return LatestSnapshot(
+        broker_id=directory.broker_id,
+        snapshot_id=snapshot_id,
+        at_ms=newest.at_ms,
+        cadence_ms=cadence_ms,
+        complete=newest.complete,
+        tables=tables,
+        spark_times_ms=np.array([snapshot.at_ms for snapshot in cache.sparks], dtype=np.int64),
+        spark_frames=tuple(cache.sparks),
+        recent=tuple(cache.recent),
+    )
+
+
+def _load_new_snapshots(cache: _Cache, newest_id: int, at_ms: int) -> Snapshot | None:
+    """Add the snapshots up to `at_ms` to the cache, and return the newest readable one.
+
+    A corrupt snapshot is logged and skipped, so pages show the previous one.
+    """
+    broker_id = cache.directory.broker_id
+    rows = StoredSnapshot.objects.filter(broker_id=broker_id, id__lte=newest_id)
+    if cache.recent:
+        rows = rows.filter(id__gt=cache.newest_id)
+    else:
+        rows = rows.filter(at_ms__gt=at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, at_ms__lte=at_ms)
+        cache.sparks.clear()
+    moments = dict(rows.order_by("id").values_list("id", "at_ms"))
+    # Sparklines need one snapshot with counters per minute, and at least every second snapshot has them. Rates need all
+    # recent snapshots.
+    span_ms = _compute_snapshot_retention_ms(cache)
+    needed = {row_id for row_id, moment in moments.items() if moment > at_ms - span_ms}
+    minutes: dict[int, list[int]] = {}
+    for row_id, moment in moments.items():
+        minutes.setdefault(moment // SPARK_STEP_MS, []).append(row_id)
+    needed.update(row_id for ids in minutes.values() for row_id in ids[-2:])
+    snapshot = cache.newest
+    for row_id, payload in (
+        StoredSnapshot.objects.filter(id__in=needed).order_by("id").values_list("id", "payload").iterator(chunk_size=5)
+    ):
+        old = moments[row_id] <= at_ms - span_ms
+        try:
+            snapshot = decode_snapshot(payload, metrics=_SPARK_COLUMNS if old else None)
+        except CorruptSnapshotError as error:
+            logger.warning("Snapshot %s of broker %s can't be read: %s", row_id, broker_id, error)
+            continue
+        if not old:
+            cache.recent.append(_copy_snapshot_with_selected_columns(snapshot, _select_columns_to_cache, cache.recent))
+            _cache_rarely_polled_gauges(cache, snapshot)
+        _add_sparkline_point(cache.sparks, snapshot)
+    _prune_recent_snapshots(cache, at_ms, span_ms)
+    while cache.sparks and cache.sparks[0].at_ms < at_ms - SPARK_SPAN_MS - SPARK_STEP_MS:
+        cache.sparks.popleft()
+    cache.newest, cache.newest_id = snapshot, newest_id
+    return snapshot
+
+
+def _add_sparkline_point(sparks: deque[Snapshot], snapshot: Snapshot) -> None:
+    """Add a snapshot to the sparkline history, which keeps one snapshot per minute.
+
+    A new snapshot normally replaces an earlier one from the same minute. However, some polls skip metrics on purpose,
+    and a snapshot from such a poll doesn't replace one that has those metrics.
+    """
+    point = _copy_snapshot_with_selected_columns(snapshot, _select_sparkline_columns, sparks)
+    if sparks and sparks[-1].at_ms // SPARK_STEP_MS == snapshot.at_ms // SPARK_STEP_MS:
+        if snapshot.complete and any(
+            table.columns.keys() - point.table(kind).columns.keys() for kind, table in sparks[-1].tables.items()
+        ):
+            return
+        sparks.pop()
+    sparks.append(point)
+
+
+def _load_sparklines_from_blocks(broker_id: int, start_ms: int, end_ms: int) -> list[Snapshot]:
+    """Load the snapshots for sparklines from compacted history, one snapshot per minute."""
+    ends = range(start_ms // SPARK_STEP_MS * SPARK_STEP_MS + SPARK_STEP_MS, end_ms + SPARK_STEP_MS, SPARK_STEP_MS)
+    moments = [min(end, end_ms) - 1 for end in ends]
+    by_time: dict[int, dict[Kind, Table]] = {}
+    for kind in Kind:
+        names = sorted(_SPARK_COLUMNS.intersection(list_stored_metric_names(kind)))
+        names = [*STOCKS, COLLECTED_TOTAL] if kind is Kind.QUEUE else names
+        for moment, snapshot in zip(
+            moments, read_snapshots_at(broker_id, kind, names, moments) if names else [], strict=False
+        ):
+            if snapshot is not None and len(snapshot.table(kind).slots) and moment - snapshot.at_ms < SPARK_STEP_MS:
+                by_time.setdefault(snapshot.at_ms, {})[kind] = snapshot.table(kind)
+    points: deque[Snapshot] = deque()
+    for moment in sorted(by_time):
+        points.append(
+            _copy_snapshot_with_selected_columns(Snapshot(moment, by_time[moment]), _select_sparkline_columns, points)
+        )
+    return list(points)
+
+
+def _compute_snapshot_retention_ms(cache: _Cache) -> float:
+    return max(_RECENT_SPAN_MS, _KEPT_READINGS * max(cache.every_ms.values(), default=0))
+
+
+def _compute_cached_value_ttl_ms(every_ms: float) -> float:
+    return min(max(every_ms * HOLDS_READINGS, HOLDS_MS), HOLDS_LONGEST_MS)
+
+
+def _prune_recent_snapshots(cache: _Cache, at_ms: int, span_ms: float) -> None:
+    """Drop old snapshots from the cache.
+
+    A snapshot is normally kept for two minutes. It is kept for `span_ms` instead if its poll partly failed or if it
+    contains rarely polled metrics.
+    """
+    while len(cache.recent) > 1 and cache.recent[0].at_ms < at_ms - span_ms:
+        cache.recent.popleft()
+    if span_ms > _RECENT_SPAN_MS:
+        seldom = [(Kind(kind), name) for kind, name in (key.split(".", 1) for key in cache.every_ms)]
+        kept = [
+            snapshot
+            for snapshot in cache.recent
+            if snapshot.at_ms >= at_ms - _RECENT_SPAN_MS
+            or not snapshot.complete
+            or any(name in snapshot.table(kind).columns for kind, name in seldom)
+        ]
+        if len(kept) < len(cache.recent):
+            cache.recent = deque(kept)
+
+
+def _cache_rarely_polled_gauges(cache: _Cache, snapshot: Snapshot) -> None:
+    """Cache the snapshot's values for gauges that aren't fetched in every poll.
+
+    Each cached value expires when the gauge's next update is overdue.
+    """
+    for kind, table in snapshot.tables.items():
+        for name in SELDOM & table.columns.keys():
+            before = cache.readings.get((kind, name))
+            pace_ms = snapshot.at_ms - before.at_ms if before else 0
+            span_ms = _compute_cached_value_ttl_ms(max(pace_ms, cache.every_ms.get(f"{kind}.{name}", 0)))
+            reading = Table(table.slots, {name: table.columns[name]})
+            cache.readings[kind, name] = _CachedGaugeValue(snapshot.at_ms, snapshot.at_ms + span_ms, reading)
+
+
+_SPARK_COLUMNS = frozenset(
+    {*STOCKS, COLLECTED_TOTAL, "published", "acknowledged", "delivered", "confirmed", "connections"}
+)
+_RECENT_COLUMNS = frozenset({*RATES.values(), *DISCARDED.values(), COLLECTED_TOTAL, ARCHIVED_BEFORE})
+
+
+# The column with the total message count in reduced snapshots.
+TOTAL = "total"
+
+
+def _select_columns_to_cache(_kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
+    kept = {name: values for name, values in table.columns.items() if name in _RECENT_COLUMNS}
+    if "consumer_state" in table.columns:
+        kept["consumer_state"] = table.columns["consumer_state"].astype(np.float32)
+    return kept | _build_total_messages_column(table)
+
+
+def _build_total_messages_column(table: Table) -> dict[str, NDArray[np.float64]]:
+    if "ready" not in table.columns or "unacked" not in table.columns:
+        return {}
+    return {TOTAL: compute_total_messages(table.columns)}
+
+
+def _select_sparkline_columns(kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
+    """Return the columns of `table` that sparklines need.
+
+    For queues, only the ready and total message counts are returned, as float32 to save memory.
+    """
+    total = _build_total_messages_column(table)
+    if kind is Kind.QUEUE:
+        kept = {"ready": table.columns["ready"]} if "ready" in table.columns else {}
+        if COLLECTED_TOTAL in table.columns and not np.isnan(table.columns[COLLECTED_TOTAL]).all():
+            kept[COLLECTED_TOTAL] = table.columns[COLLECTED_TOTAL]
+        return {name: values.astype(np.float32) for name, values in (kept | total).items()}
+    return {name: values for name, values in table.columns.items() if name in _SPARK_COLUMNS} | total
+
+
+def _copy_snapshot_with_selected_columns(
+    snapshot: Snapshot, columns: Callable[[Kind, Table], dict[str, NDArray[np.float64]]], before: deque[Snapshot]
+) -> Snapshot:
+    """Return a copy of a snapshot with only the columns that the `columns` callback returns.
+
+    To save memory, unchanged ID arrays are shared with the previous snapshot, `before[-1]`.
+    """
+    last = before[-1].tables if before else {}
+    tables = {}
+    for kind, table in snapshot.tables.items():
+        previous = last.get(kind)
+        slots = previous.slots if previous is not None and np.array_equal(previous.slots, table.slots) else table.slots
+        tables[kind] = Table(slots, columns(kind, table))
+    return Snapshot(snapshot.at_ms, tables, snapshot.complete)
+
+
+# The broker itself is not in the registry. Its only row has slot 0.
+_BROKER_OBJECT = KnownObject(0, "", "", b"{}", 0, None)
+
+
+def _build_latest_metrics(directory: ObjectIndex, kind: Kind, newest: Snapshot, cache: _Cache) -> LatestMetrics:
+    table = newest.table(kind)
+    names = {0: _BROKER_OBJECT} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
+    found = list(map(names.get, table.slots.tolist()))
+    objects = list(filter(None, found))
+    all_named = len(objects) == len(found)
+    rows = [] if all_named else [index for index, known in enumerate(found) if known]
+    slots = table.slots if all_named else table.slots[rows]
+    columns = {
+        name: (table.column(name) if all_named else table.column(name)[rows]) for name in list_stored_metric_names(kind)
+    }
+    # A fresh value has its read time too. Otherwise, the next poll would resend every live cell only to add that time.
+    read_ms = {
+        name: newest.at_ms
+        for name in (*SELDOM, *RATES)
+        if (source := RATES.get(name, name)) in table.columns and f"{kind}.{source}" in cache.every_ms
+    }
+    for name in SELDOM & columns.keys() - table.columns.keys():
+        reading = cache.readings.get((kind, name))
+        if reading and newest.complete and newest.at_ms <= reading.until_ms:
+            columns[name] = get_metric_values_for_objects(reading.table, slots, name)
+            read_ms[name] = reading.at_ms
+    for rate, counter in RATES.items():
+        if counter in columns:
+            # A counter that the latest poll requested but didn't receive is unknown.
+            holds_ms = (
+                _compute_cached_value_ttl_ms(cache.every_ms.get(f"{kind}.{counter}", 0))
+                if counter not in table.columns
+                else 0
+            )
+            columns[rate] = compute_current_rate(
+                slots, columns[counter], counter, kind, newest.at_ms, cache.recent, holds_ms
+            )
+            if counter not in table.columns:
+                read = [snapshot.at_ms for snapshot in cache.recent if counter in snapshot.table(kind).columns]
+                read_ms |= {rate: read[-1]} if read else {}
+    return LatestMetrics(slots, objects, columns, read_ms)

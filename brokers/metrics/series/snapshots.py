@@ -1,0 +1,201 @@
+"""Reads metric columns from stored snapshots through a size-limited LRU cache.
+
+The cache needs no invalidation, because snapshots never change. To save memory, columns keep their compact stored
+dtypes, typically one or two bytes per value.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.core.clock import MINUTE_MS
+from brokers.metrics.series import sql
+from brokers.metrics.series.codec import CorruptSnapshotError, PackedTable, decode_packed_table
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot
+
+logger = logging.getLogger(__name__)
+
+# The cache size per process. Ten minutes of 10,000 queues take 1 to 3 MB per metric.
+CACHE_BYTES = 48_000_000
+# An older snapshot has been compacted and deleted, so its tables are never read again.
+_CACHE_MS = 30 * MINUTE_MS
+# The Python objects of an entry. On a small broker, they take much more memory than its values.
+_ENTRY_BYTES = 500
+
+
+class SnapshotRow(msgspec.Struct, frozen=True, gc=False):
+    """A stored snapshot's metadata, without its payload."""
+
+    id: int
+    at_ms: int
+    stored_ms: int
+    cadence_ms: int
+    complete: bool
+
+
+class HistoryMovedError(Exception):
+    """Maintenance compacted or merged the history while it was being read, so the read must be retried."""
+
+
+_Key = tuple[int, int, int, Kind]
+_cache: OrderedDict[_Key, PackedTable] = OrderedDict()
+_cached_bytes = 0
+_lock = threading.Lock()
+
+
+def list_snapshot_rows(broker_id: int, start_ms: int, end_ms: int) -> list[SnapshotRow]:
+    """Return the snapshot rows between two times (inclusive), oldest first.
+
+    If two rows have the same time, only the later row is returned.
+    """
+    rows = [
+        SnapshotRow(row[0], row[1], row[2], row[3], bool(row[4]))
+        for row in sql.fetch_snapshot_rows(broker_id, start_ms, end_ms)
+    ]
+    return list({row.at_ms: row for row in rows}.values())
+
+
+def iter_snapshot_metrics(
+    rows: Sequence[SnapshotRow], kind: Kind, metrics: Sequence[str]
+) -> Iterator[tuple[int, PackedTable]]:
+    """Yield the requested metrics of each snapshot, paired with the snapshot's index in `rows`.
+
+    Corrupt snapshots are skipped. Raises `HistoryMovedError` if a snapshot no longer exists.
+    """
+    names = frozenset(metrics)
+    missing: dict[int, int] = {}
+    for index, row in enumerate(rows):
+        cached = _get_cached_table(row, kind)
+        if cached is not None and names <= cached.columns.keys():
+            yield index, cached
+        else:
+            missing[row.id] = index
+    ids = list(missing)
+    for begin in range(0, len(ids), 200):
+        part = ids[begin : begin + 200]
+        fetched = 0
+        payloads = Snapshot.objects.filter(id__in=part).values_list("id", "payload")
+        for row_id, payload in payloads.iterator(chunk_size=20):
+            fetched += 1
+            row = rows[missing[row_id]]
+            try:
+                table = decode_packed_table(payload, kind, names)
+            except CorruptSnapshotError as error:
+                logger.warning("Snapshot %s can't be read: %s", row_id, error)
+                continue
+            yield missing[row_id], _cache_table(row, kind, names, table)
+        if fetched < len(part):
+            raise HistoryMovedError
+
+
+def build_metric_matrices(
+    count: int, tables: Sequence[tuple[int, PackedTable]], slots: NDArray[np.uint32], metrics: Sequence[str]
+) -> tuple[NDArray[np.float64], dict[str, NDArray[np.float64]]]:
+    """Combine snapshots into matrices with one row per object ID in `slots` and one column per snapshot.
+
+    `slots` must be sorted. Return (presence, values), where `presence` is a matrix with 1 wherever the object existed,
+    and `values` maps each metric to a matrix of its values.
+    """
+    if len(slots) == 1:
+        return _build_single_object_matrices(count, tables, int(slots[0]), metrics)
+    # Filling contiguous memory one snapshot at a time and then transposing is several times faster.
+    presence = np.zeros((count, len(slots)))
+    values = {name: np.full((count, len(slots)), np.nan) for name in metrics}
+    last_match: tuple[NDArray[np.uint32], NDArray[np.intp], NDArray[np.bool_]] | None = None
+    for index, table in tables:
+        if len(table.slots) == 0:
+            continue
+        if last_match is None or not (last_match[0] is table.slots or np.array_equal(last_match[0], table.slots)):
+            place = np.minimum(np.searchsorted(table.slots, slots), len(table.slots) - 1)
+            last_match = table.slots, place, table.slots[place] == slots
+        _, place, is_present = last_match
+        presence[index, is_present] = 1.0
+        rows = place[is_present]
+        for name in metrics:
+            column = table.get_values(name, rows)
+            if column is not None:
+                values[name][index, is_present] = column
+    return presence.T, {name: column.T for name, column in values.items()}
+
+
+def _build_single_object_matrices(
+    count: int, tables: Sequence[tuple[int, PackedTable]], slot: int, metrics: Sequence[str]
+) -> tuple[NDArray[np.float64], dict[str, NDArray[np.float64]]]:
+    """A faster version of `build_metric_matrices` for a single object."""
+    presence = [0.0] * count
+    values = {name: [math.nan] * count for name in metrics}
+    slots, row = None, -1
+    for index, table in tables:
+        if table.slots is not slots:
+            slots, row = table.slots, find_index_of_object_id(table.slots, slot)
+        if row >= 0:
+            presence[index] = 1.0
+            for name, column in values.items():
+                column[index] = table.value(name, row)
+    return np.array([presence]), {name: np.array([column]) for name, column in values.items()}
+
+
+def find_index_of_object_id(slots: NDArray[np.uint32], slot: int) -> int:
+    """Return the index of an object ID in a sorted array, or -1 if it is missing."""
+    row = int(slots.searchsorted(slot))
+    return row if row < len(slots) and slots[row] == slot else -1
+
+
+def list_object_id_arrays(tables: Iterable[tuple[int, PackedTable]]) -> list[NDArray[np.uint32]]:
+    """Return each table's array of object IDs. If several tables share an array, it is listed only once."""
+    return list({id(table.slots): table.slots for _, table in tables}.values())
+
+
+def clear_table_cache() -> None:
+    global _cached_bytes  # noqa: PLW0603 # the bound belongs to the process
+    with _lock:
+        _cache.clear()
+        _cached_bytes = 0
+
+
+def _get_cached_table(row: SnapshotRow, kind: Kind) -> PackedTable | None:
+    key = (row.id, row.at_ms, row.stored_ms, kind)
+    with _lock:
+        table = _cache.get(key)
+        if table is not None:
+            _cache.move_to_end(key)
+        return table
+
+
+def _cache_table(row: SnapshotRow, kind: Kind, names: frozenset[str], table: PackedTable) -> PackedTable:
+    """Cache the columns `names` from a snapshot's decoded table, and return the updated cache entry.
+
+    A column that the snapshot doesn't have is cached as None.
+    """
+    global _cached_bytes  # noqa: PLW0603
+    key = (row.id, row.at_ms, row.stored_ms, kind)
+    with _lock:
+        before = _cache.pop(key, None)
+        slots, columns = table.slots, {name: table.columns.get(name) for name in names}
+        if before is not None:
+            _cached_bytes -= before.nbytes
+            slots, columns = before.slots, {**before.columns, **columns}
+        elif _cache:
+            # Most snapshots have the same slots as the previous one, so share the array.
+            last = next(reversed(_cache.values())).slots
+            slots = last if np.array_equal(last, slots) else slots
+        kept = PackedTable(slots, columns)
+        _cache[key] = kept
+        _cached_bytes += kept.nbytes
+        while len(_cache) > 1 and _should_evict_oldest(row.at_ms):
+            _cached_bytes -= _cache.popitem(last=False)[1].nbytes
+        return kept
+
+
+def _should_evict_oldest(at_ms: int) -> bool:
+    _, oldest_ms, _, _ = next(iter(_cache))
+    return oldest_ms < at_ms - _CACHE_MS or _cached_bytes + len(_cache) * _ENTRY_BYTES > CACHE_BYTES

@@ -1,0 +1,44 @@
+"""Stores and loads individual snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from brokers.core import clock
+from brokers.metrics.series.codec import Snapshot, decode_snapshot, encode_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.registry.models import Broker
+
+
+def save_snapshot(broker_id: int, snapshot: Snapshot, cadence_ms: int) -> StoredSnapshot:
+    """Store a snapshot and return its database row."""
+    return StoredSnapshot.objects.create(
+        broker_id=broker_id,
+        at_ms=snapshot.at_ms,
+        stored_ms=clock.now_ms(),
+        cadence_ms=cadence_ms,
+        complete=snapshot.complete,
+        payload=encode_snapshot(snapshot),
+    )
+
+
+def load_snapshot(snapshot_id: int, kinds: Collection[Kind] | None = None) -> Snapshot | None:
+    """Return the snapshot with the given ID, or None if it no longer exists.
+
+    Raises CorruptSnapshotError if the stored data can't be decoded.
+    """
+    payload = StoredSnapshot.objects.filter(id=snapshot_id).values_list("payload", flat=True).first()
+    return decode_snapshot(payload, kinds) if payload is not None else None
+
+
+def get_latest_snapshot_id(broker_id: int) -> int | None:
+    return StoredSnapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("id", flat=True).first()
+
+
+def load_metric_intervals(broker_id: int) -> dict[str, int]:
+    """Return how often each of the less frequently polled metrics is read, in milliseconds.
+
+    The keys have the form `kind.metric`.
+    """
+    return Broker.objects.filter(id=broker_id).values_list("read_every_ms", flat=True).first() or {}

@@ -1,0 +1,4 @@
+"""The steps of a poll: fetch metrics, update capabilities and build the snapshot.
+
+`brokers.polling.outcome` stores the result.
+"""

@@ -1,0 +1,68 @@
+"""Shared code of the detectors that report what `analyze_snapshot` measured."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+
+import msgspec
+import numpy as np
+
+from brokers.findings.finding import Finding
+from brokers.findings.health.analysis import HealthAnalysis, analyze_snapshot
+from brokers.findings.health.nodes import NodeHealth
+from brokers.findings.health.problem import Code
+from brokers.findings.health.queues import QueueGroup
+from brokers.findings.health.steps import Step
+from brokers.findings.health.text.consumers import describe_consumer_state
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
+from brokers.problems.detection.detector import Context, MissingInputError
+
+
+def require_analysis(context: Context, step: Step) -> HealthAnalysis:
+    """Return the snapshot's analysis. Raises MissingInputError if it lacks the results of `step`."""
+    analysis = analyze_snapshot(context.snapshot)
+    if step in analysis.failed:
+        raise MissingInputError(step)
+    return analysis
+
+
+def list_running_nodes(context: Context) -> list[NodeHealth]:
+    return [node for node in require_analysis(context, Step.NODE_SUMMARY).nodes if node.running != 0]
+
+
+def find_event_start(context: Context, code: Code, node: str = "") -> int | None:
+    """Return when polling last saw an alarm, an outage or a partition begin."""
+    events = BrokerEvent.objects.filter(broker=context.broker, kind=code, **({"node": node} if node else {}))
+    return events.order_by("-at_ms").values_list("at_ms", flat=True).first()
+
+
+def build_queue_findings(snapshot: LatestSnapshot, slots: Iterable[int], template: Finding) -> dict[int, Finding]:
+    """Return a copy of `template` for each queue, by ID. Its `messages` and `level` are the queue's depth."""
+    table = snapshot.table(Kind.QUEUE)
+    rows = np.searchsorted(table.slots, sorted(slots))
+    ready = table.get_metric_values("ready")[rows]
+    depths = ready + np.nan_to_num(table.get_metric_values("unacked")[rows])
+    # Among equal faults, the longest queue comes first.
+    weights = math.floor(template.weight) + np.log10(1 + np.nan_to_num(ready)) / 20
+    findings = {}
+    for row, depth, weight in zip(rows.tolist(), depths.tolist(), weights.tolist(), strict=True):
+        queue = table.objects[row]
+        messages = None if math.isnan(depth) else int(depth)
+        findings[queue.slot] = msgspec.structs.replace(
+            template,
+            vhost=queue.vhost,
+            name=queue.name,
+            slot=queue.slot,
+            messages=messages,
+            level=messages if template.unit else None,
+            weight=weight,
+        )
+    return findings
+
+
+def describe_consumers(queue: QueueGroup) -> str:
+    state = math.nan if queue.state is None else float(queue.state)
+    return describe_consumer_state(state, queue.seen, has_standbys=queue.has_standbys)

@@ -1,0 +1,106 @@
+"""Reports the queues whose consumers are missing, stalled or too slow."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+
+import msgspec
+
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.findings.finding import Finding
+from brokers.findings.health.problem import Code
+from brokers.findings.health.queues import QueueGroup, build_queue_group
+from brokers.findings.health.steps import Step
+from brokers.findings.health.text.overflow import describe_full_queue
+from brokers.findings.health.text.work import describe_missed_pace
+from brokers.findings.levels import WAITING
+from brokers.metrics.lag.pace_store import get_broker_paces
+from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.analyzed import (
+    build_queue_findings,
+    describe_consumers,
+    require_analysis,
+)
+from brokers.problems.detection.consumer_advice import UNACKED_GROWING, describe_unacked_growth, fit_advice_to_evidence
+from brokers.problems.detection.detector import Context, Detector, Result
+from brokers.problems.detection.unused_queues import flag_unused_queues
+
+_build_template = partial(Finding, kind="queue", severity=Severity.WARNING, unit=WAITING)
+_TEMPLATES = {
+    ConsumerState.STOPPED: _build_template(
+        code=Code.NO_CONSUMER,
+        title="No consumers",
+        advice="Start the application that consumes the queue, and check its logs to see why it stopped. "
+        "If the queue is processed in batches or is unused, mark this as expected.",
+        weight=10,
+    ),
+    ConsumerState.STALLED: _build_template(
+        code=Code.STALLED,
+        title="Stalled",
+        advice="Check the consumer’s logs and dependencies. If it hangs, restart it or close its connection. "
+        "If it is idle, check for a missing ack. "
+        "If jobs normally take this long, mark this as expected.",
+        weight=8,
+    ),
+    ConsumerState.FALLING_BEHIND: _build_template(
+        code=Code.FALLING_BEHIND,
+        title="Falling behind",
+        advice="Add consumers, or find out what is slowing them down.",
+        weight=5,
+    ),
+    ConsumerState.STARVED: _build_template(
+        code=Code.STARVED, title="Limited by prefetch", severity=Severity.NOTICE, weight=3
+    ),
+}
+CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items()}
+
+
+def _detect(context: Context) -> Result:
+    findings: list[Finding] = []
+    for group in require_analysis(context, Step.CONSUMERS).groups[Step.CONSUMERS]:
+        template = _TEMPLATES[group.state or ConsumerState.STOPPED]
+        template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
+        findings += build_queue_findings(context.snapshot, group.members, template).values()
+    findings = flag_unused_queues(context.snapshot, findings)
+    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
+
+
+def _skip_delay_after_surges(context: Context, findings: list[Finding]) -> list[Finding]:
+    """A surge of publishes has lasted for over four minutes when it is first reported."""
+    delays = {one.slot: one.delay_ms for one in context.previous if one.code == Code.FALLING_BEHIND}
+    if new := {one.slot for one in findings if one.code == Code.FALLING_BEHIND} - delays.keys():
+        delays |= dict.fromkeys(new & get_broker_paces(context.broker.pk, context.snapshot.at_ms).surging, 0)
+    return [
+        msgspec.structs.replace(one, delay_ms=0)
+        if one.code == Code.FALLING_BEHIND and delays.get(one.slot) == 0
+        else one
+        for one in findings
+    ]
+
+
+def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str, str]:
+    if finding.title == UNACKED_GROWING:
+        return finding.title, describe_unacked_growth(snapshot, row)
+    slot = snapshot.table(Kind.QUEUE).objects[row].slot
+    queue = build_queue_group(snapshot, finding.vhost, [row], state=CONSUMER_STATES[finding.code])
+    detail = _describe_backlog(queue) if queue.state is ConsumerState.STOPPED else describe_consumers(queue)
+    if queue.state in {ConsumerState.STOPPED, ConsumerState.STALLED}:
+        detail += f" {describe_missed_pace(snapshot, slot)}"
+    return finding.title, detail.strip()
+
+
+def _describe_backlog(queue: QueueGroup) -> str:
+    detail = f"{format_quantity(queue.messages, 'message')} waiting"
+    if queue.hour_ago is not None and queue.hour_ago != queue.messages:
+        ago = formats.format_duration(60 * round(queue.hour_span_s / 60))
+        sign = "+" if queue.messages > queue.hour_ago else "−"
+        detail += f" ({sign}{formats.format_count(abs(queue.messages - queue.hour_ago))} in the last {ago})"
+    return f"{detail}. {describe_full_queue(queue.full)}".strip()
+
+
+DETECTOR = Detector(name="consumers", label=Step.CONSUMERS.value, detect=_detect, describe=_describe)

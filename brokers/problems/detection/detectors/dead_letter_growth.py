@@ -1,0 +1,71 @@
+"""Reports the dead-letter queues that are growing."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.findings.finding import Finding
+from brokers.findings.health.dead_letters import DeadLetters
+from brokers.findings.health.problem import Code
+from brokers.findings.health.steps import Step
+from brokers.findings.health.text.failures import format_names
+from brokers.metrics.collected import get_value_with_collected
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.analyzed import (
+    build_queue_findings,
+    require_analysis,
+)
+from brokers.problems.detection.detector import Context, Detector, Result
+
+_GROWING = Finding(
+    code=Code.DEAD_LETTERS_GROW,
+    kind="queue",
+    severity=Severity.WARNING,
+    title="Dead-letter queue growing",
+    advice="Open the failure groups to see why the messages failed. Replay them after the fix.",
+    unit="dead letters per minute",
+    may_be_intended=True,
+)
+
+
+def _detect(context: Context) -> Result:
+    analysis = require_analysis(context, Step.DEAD_LETTERS)
+    findings: list[Finding] = []
+    for vhost in analysis.dead_letters:
+        for severity in (Severity.WARNING, Severity.NOTICE):
+            growth = vhost.select_growth(notices=severity is Severity.NOTICE)
+            if growth.growing:
+                findings += _iter_findings(context.snapshot, growth, severity, analysis.dead_letter_sources)
+    return Result(findings)
+
+
+def _iter_findings(
+    snapshot: LatestSnapshot, growth: DeadLetters, severity: Severity, sources: Mapping[int, Sequence[int]]
+) -> Iterator[Finding]:
+    table = snapshot.table(Kind.QUEUE)
+    span = formats.format_duration(60 * max(1, round(growth.span_s / 60)))
+    template = msgspec.structs.replace(_GROWING, severity=severity, weight=7 + math.log10(1 + growth.grown))
+    for slot, finding in build_queue_findings(snapshot, growth.grown_by_slot, template).items():
+        count = growth.grown_by_slot[slot]
+        names = [table.objects[row].name for row in map(table.find_row, sources.get(slot, ())) if row is not None]
+        origin = f", from {format_names(names)}" if names else ""
+        # The average takes ten minutes to reach the rate of a new failure.
+        average = 60 * count / growth.span_s
+        latest = get_value_with_collected(snapshot, Kind.QUEUE, slot, "growth")
+        yield msgspec.structs.replace(
+            finding,
+            detail=f"Grew by {format_quantity(count, 'message')} in the last {span}{origin}.",
+            messages=round(count),
+            level=float(latest if severity is Severity.WARNING and latest > average else average),
+            source_queue=names[0] if len(names) == 1 else "",
+        )
+
+
+DETECTOR = Detector(name="dead_letter_growth", label=Step.DEAD_LETTERS.value, detect=_detect)

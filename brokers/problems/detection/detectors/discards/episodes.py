@@ -1,0 +1,92 @@
+"""Joins the losses of one queue and reason into an episode, which is one problem."""
+
+from __future__ import annotations
+
+import msgspec
+import numpy as np
+
+from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.metrics.lag.exits.losses import Loss
+from brokers.rabbitmq.dead_letter_routes import Reason
+
+# Stands for a queue's ID if the queue is unknown.
+BROKER = -1
+# A loss is steady if it was seen this often, and never paused for longer than this.
+_STEADY_SIGHTINGS = 6
+_STEADY_GAP_MS = 35_000
+_STEADY_HOLD_MS = 2 * MINUTE_MS
+_SPORADIC_HOLD_MS = 10 * MINUTE_MS
+_RATE_SPAN_S = 300
+
+
+class Episode(msgspec.Struct, omit_defaults=True):
+    """Repeated loss. An episode is remembered after its end, so that the next one knows how long a pause can be."""
+
+    slot: int
+    reason: Reason
+    vhost: str = ""
+    name: str = ""
+    is_open: bool = False
+    since_ms: int = 0
+    # Losses up to this time are counted.
+    last_ms: int = 0
+    messages: float = 0
+    per_minute: float = 0
+    sightings: int = 0
+    longest_gap_ms: int = 0
+    # The queue was constantly full, or a large share of its messages was lost.
+    is_heavy: bool = False
+    candidates: tuple[int, ...] = ()
+
+    @property
+    def hold_ms(self) -> int:
+        """How long nothing must be lost until the episode ends."""
+        if (self.is_heavy or self.sightings >= _STEADY_SIGHTINGS) and self.longest_gap_ms <= _STEADY_GAP_MS:
+            return _STEADY_HOLD_MS
+        return min(max(_SPORADIC_HOLD_MS, 4 * self.longest_gap_ms), DAY_MS)
+
+    def add_loss(self, loss: Loss, after_ms: int = 0) -> None:
+        """Count the part of a loss that is new and later than `after_ms`."""
+        times_ms = np.rint(loss.times_s * 1000).astype(np.int64)
+        steps = np.diff(loss.totals, prepend=loss.totals[0])
+        rows = np.flatnonzero((steps > 0) & (times_ms > max(self.last_ms, after_ms))).tolist()
+        for row in rows:
+            self._add(int(times_ms[row - 1]), int(times_ms[row]), float(steps[row]))
+        if rows:
+            first = np.flatnonzero((steps > 0) & (loss.times_s > loss.times_s[rows[-1]] - _RATE_SPAN_S))[0]
+            span_s = loss.times_s[rows[-1]] - loss.times_s[first - 1]
+            # One burst has no rate of its own, so it is spread over a minute.
+            is_burst = np.count_nonzero(steps[first:]) < 3
+            self.per_minute = float(60 * steps[first:].sum() / max(span_s, 60 * is_burst))
+            self.candidates = loss.candidates[:20]
+
+    def add_rate(self, per_second: float, start_ms: int, end_ms: int) -> None:
+        """Count a steady loss, of which only the rate is known."""
+        start_ms = max(start_ms, self.last_ms)
+        self._add(start_ms, end_ms, per_second * max(end_ms - start_ms, 0) / 1000)
+        self.per_minute = 60 * per_second
+        self.is_heavy = True
+
+    def _add(self, start_ms: int, end_ms: int, messages: float) -> None:
+        gap_ms = start_ms - self.last_ms if self.last_ms else 0
+        if not self.is_open:
+            self.is_open = True
+            self.since_ms = start_ms
+            self.messages = 0
+            self.sightings = 0
+            self.is_heavy = False
+        # Each sighting shortens the remembered pause, so that an old pause doesn't prolong a later, steady loss.
+        self.longest_gap_ms = max(gap_ms, round(0.9 * self.longest_gap_ms))
+        self.last_ms = end_ms
+        self.messages += messages
+        self.sightings += 1
+
+
+class State(msgspec.Struct):
+    """What the detector remembers about a broker."""
+
+    # The time of the last counter reading that was judged.
+    at_ms: int = 0
+    episodes: list[Episode] = []
+    # For each of the broker's counters, the time up to which its increases are accounted for.
+    settled_ms: dict[str, int] = {}

@@ -1,0 +1,108 @@
+"""Finds the teams that a problem affects, and the routes to their channels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+
+from brokers.alerts.models import Channel, Rule
+from brokers.findings.health.analysis import analyze_snapshot
+from brokers.findings.health.problem import Code
+from brokers.findings.health.summary import summarize_snapshot
+from brokers.jobs.periodic.parts import run_part
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.grouping import Dependencies
+from brokers.problems.incidents.problem import Problem
+from brokers.problems.notifications.evidence import Evidence
+from brokers.teams.models import Team
+from brokers.teams.ownership import Owners
+from brokers.teams.routing import NotificationRoute, ProblemRouter, choose_notification_channels
+
+TEAMS_PART = "Affected team lookup"
+# Programs act on the name of a rule or problem, so these channels get each of them separately.
+AUTOMATED_CHANNELS = frozenset({"webhook", "alertmanager"})
+# These stop every application on a broker.
+_AFFECT_ALL_QUEUES = frozenset({Code.UNREACHABLE, Code.PARTITION, Code.MEMORY_ALARM, Code.DISK_ALARM})
+
+
+class Audience:
+    """Routes the evidence of one broker."""
+
+    def __init__(self, snapshot: LatestSnapshot | None, owners: Owners, channels: Sequence[Channel]) -> None:
+        self.owners, self.dependencies = owners, Dependencies(snapshot)
+        self.automated = {channel.pk for channel in channels if channel.kind in AUTOMATED_CHANNELS}
+        self._channels = channels
+        self._routes: dict[tuple[Rule | str, Team | None], NotificationRoute] = {}
+
+    def list_routes(self, evidence: Evidence, notified: Iterable[int] = ()) -> list[NotificationRoute]:
+        """Return a route for each affected team. If no team is known anymore, use the team IDs in `notified`."""
+        problem, rule = evidence.problem, evidence.rule
+        is_shared = problem.fault.kind in {Kind.BROKER, Kind.NODE}
+        if rule and (is_shared or not rule.notify_owners):
+            return [self._get_route(evidence, None)]
+        teams: list[Team | None] = []
+        if self.owners.teams:
+            teams = run_part(TEAMS_PART, problem.broker.pk, lambda: self._list_teams(problem), default=[problem.team])
+        if not any(teams):
+            teams = [self.owners.teams[pk] for pk in notified if pk in self.owners.teams] or [None]
+        if is_shared:
+            if not any(teams) and not self._get_route(evidence, None).channels:
+                teams = self._list_owners(problem, self.dependencies.nodes_by_queue)
+            teams = [None, *teams]
+        routes = [self._get_route(evidence, team) for team in dict.fromkeys(teams)]
+        if problem.finding and problem.finding.caused_by:
+            routes.append(self._problem_router.choose_member_channels(evidence.severity, problem.finding.caused_by))
+        return routes
+
+    def list_affected_queues(self, problem: Problem) -> Sequence[tuple[str, str]]:
+        """Return the vhost and name of each queue that a problem of another object affects."""
+        fault = problem.fault
+        if fault.code == Code.NODE_DOWN:
+            return [queue for queue, nodes in self.dependencies.nodes_by_queue.items() if fault.name in nodes]
+        return problem.queues
+
+    def _list_teams(self, problem: Problem) -> list[Team | None]:
+        fault = problem.fault
+        if problem.failed_health_check in _AFFECT_ALL_QUEUES:
+            return self._list_owners(problem, self.dependencies.nodes_by_queue)
+        if fault.kind != Kind.QUEUE:
+            teams = self._list_owners(problem, self.list_affected_queues(problem))
+            return teams if any(teams) else [problem.team]
+        if not fault.is_failure_group and (sources := self._list_dead_letter_sources(fault.vhost, fault.name)):
+            teams = [team or problem.team for team in self._list_owners(problem, sources)]
+            return [*teams, problem.team] if problem.team else teams
+        return [problem.team]
+
+    def _list_owners(self, problem: Problem, queues: Iterable[tuple[str, str]]) -> list[Team | None]:
+        return list(dict.fromkeys(self.owners.get_team(problem.broker, *queue) for queue in queues))
+
+    def _get_route(self, evidence: Evidence, team: Team | None) -> NotificationRoute:
+        rule = evidence.rule
+        key = rule or evidence.severity, team
+        if key not in self._routes:
+            self._routes[key] = (
+                choose_notification_channels(rule, team, self._channels)
+                if rule
+                else self._problem_router.choose_channels(evidence.severity, team)
+            )
+        return self._routes[key]
+
+    @cached_property
+    def _problem_router(self) -> ProblemRouter:
+        return ProblemRouter(self._channels, self.owners.teams.values())
+
+    def _list_dead_letter_sources(self, vhost: str, name: str) -> list[tuple[str, str]]:
+        snapshot = self.dependencies.snapshot
+        if snapshot is None or (vhost, name) not in summarize_snapshot(snapshot).growing_dead_letter_queues:
+            return []
+        return self._dead_letter_sources.get((vhost, name), [])
+
+    @cached_property
+    def _dead_letter_sources(self) -> dict[tuple[str, str], list[tuple[str, str]]]:
+        """The queues whose messages recently arrived in each dead-letter queue."""
+        snapshot = self.dependencies.snapshot
+        if snapshot is None or not (sources := analyze_snapshot(snapshot).dead_letter_sources):
+            return {}
+        names = {queue.slot: (queue.vhost, queue.name) for queue in snapshot.table(Kind.QUEUE).objects}
+        return {names[slot]: [names[source] for source in own] for slot, own in sources.items()}

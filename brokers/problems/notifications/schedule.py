@@ -1,0 +1,25 @@
+"""The periodic tasks that other tasks also start early. `dashboard.schedule` lists them with the rest."""
+
+from __future__ import annotations
+
+from brokers.jobs import QUEUE
+from brokers.jobs.periodic.task import PeriodicTask
+
+TRACK = PeriodicTask(
+    name="dashboard.problems.tasks.track",
+    label="Problem tracking",
+    run="brokers.problems.tasks.track",
+    interval_s=15,
+    lease=False,
+    cpu_share=0.01,
+)
+DELIVER = PeriodicTask(
+    name="brokers.alerts.delivery.deliver",
+    label="Notification delivery",
+    run="brokers.alerts.delivery.deliver",
+    interval_s=1,
+    limit_s=30,
+    is_due="brokers.alerts.due_check.has_due_notifications",
+    lease=False,
+    queue=QUEUE,
+)

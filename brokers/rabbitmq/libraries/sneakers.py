@@ -1,0 +1,98 @@
+"""Sneakers (Ruby). Its `Maxretry` handler publishes a failed message to `QUEUE-error` without its properties.
+
+A JSON report holds the error and the properties. The report is either the `retry_info` header or, in older releases,
+the body, with the original body and properties in base64. Retries are counted in `x-death`.
+"""
+
+from __future__ import annotations
+
+import base64
+from typing import Any, Final
+
+from brokers.rabbitmq.amqp.properties import edit_properties
+from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.libraries.base import (
+    Failure,
+    Library,
+    Message,
+    Payload,
+    build_queue_origin,
+    get_object,
+    get_text,
+    parse_json,
+)
+from brokers.rabbitmq.libraries.json_properties import build_properties
+from brokers.rabbitmq.libraries.times import parse_time
+
+_HEADER: Final = b"retry_info"
+
+
+def _read_report(message: Message) -> dict[str, Any]:
+    if _HEADER not in message.headers:
+        return message.document if message.document.keys() >= {"num_attempts", "failed_at", "payload"} else {}
+    report = parse_json(message.get_bytes(_HEADER))
+    # After several failures, the newest report comes first.
+    newest = get_object(report[0] if isinstance(report, list) and report else report)
+    return newest if newest.keys() >= {"num_attempts", "failed_at"} or "error_class" in newest else {}
+
+
+def _read_saved_properties(report: dict[str, Any]) -> dict[str, Any]:
+    try:
+        return get_object(report, "properties") or get_object(
+            parse_json(base64.b64decode(get_text(report, "properties")))
+        )
+    except ValueError:
+        return {}
+
+
+def _read_failure(message: Message) -> Failure | None:
+    report = _read_report(message)
+    if not report:
+        return None
+    frames = report.get("backtrace")
+    trace = "\n".join(map(str, frames)) if isinstance(frames, list) else get_text(report, "backtrace")
+    evidence = "retry_info" if _HEADER in message.headers else "body: error_class, error_message"
+    text = get_text(report, "error_message") or get_text(report, "error")
+    return Failure(get_text(report, "error_class"), text, trace, (evidence,))
+
+
+def _read_failure_time(message: Message) -> int | None:
+    return parse_time(get_text(_read_report(message), "failed_at"))
+
+
+def _read_origin(message: Message) -> Origin | None:
+    deaths = get_object(_read_saved_properties(_read_report(message)), "headers").get("x-death")
+    for death in deaths if isinstance(deaths, list) else ():
+        if get_text(death, "reason") == "rejected":
+            return build_queue_origin(get_text(death, "queue"))
+    return None
+
+
+def _unwrap(message: Message) -> Payload | None:
+    report = _read_report(message)
+    if not report:
+        return None
+    body = message.body
+    if _HEADER not in message.headers:
+        if not isinstance(report["payload"], str):
+            raise ValueError("The payload is not in base64.")
+        body = base64.b64decode(report["payload"].replace("\n", ""), validate=True)
+    saved = _read_saved_properties(report)
+    if "timestamp" in saved:
+        saved = saved | {"timestamp": parse_time(str(saved["timestamp"]))}
+    properties = build_properties(saved) if saved else message.properties
+    return Payload(edit_properties(properties, drop_headers=(_HEADER,)), body)
+
+
+LIBRARY: Final = Library(
+    "Sneakers",
+    marker_headers=(_HEADER,),
+    first_fields=("error",),
+    read_failure=_read_failure,
+    read_failure_time=_read_failure_time,
+    read_origin=_read_origin,
+    restore=_unwrap,
+    error_queue_suffixes=("-error",),
+    retry_queues="{queue}-retry",
+    drops_headers=True,
+)

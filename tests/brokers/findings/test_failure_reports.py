@@ -1,0 +1,163 @@
+"""A failure is reported once, on the queue where the work fails, with the same state everywhere."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+
+from brokers.alerts.backtest import run_backtest
+from brokers.alerts.compiled_rule import compile_rule
+from brokers.alerts.document import RuleDocument, document_to_rule
+from brokers.core.by_broker import clear_broker_caches
+from brokers.core.clock import now_ms
+from brokers.core.text.queue_links import build_queue_url
+from brokers.findings.health.analysis import analyze_snapshot
+from brokers.findings.health.models import NewestOnly
+from brokers.messages.queue_lock import lock_queue
+from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns
+from brokers.metrics.lag.time_lag import LagSource
+from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.store import save_snapshot
+from brokers.registry.details import VhostDetail
+from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.slots import ObjectIndex, ObjectName
+from dashboard.accounts.models import Role
+from dashboard.alerts.queries.thresholds import build_metric_choices
+from dashboard.integrations.prometheus.broker_metrics import find_indices_of_unhealthiest_queues
+from tests.brokers.findings.test_failure_states import fail, fail_on_poison
+from tests.brokers.findings.worked_queue import Message, Workload, iter_polls
+from tests.problems.support import list_problem_rows
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.detectors import detect_problems
+from tests.support.pages import signed_in
+
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+
+
+def poll(load: Workload, seconds: int = 360) -> Broker:
+    """Store the workload's polls up to now. A new process takes over for the last two."""
+    broker, details = make_broker("shop"), load.define_queues()
+    queues = [snapshot_queue("v", name, detail=detail) for name, detail in details.items()]
+    objects = {Kind.VHOST: [SnapshotObject("", "v", {}, VhostDetail())], Kind.QUEUE: queues}
+    stored = append_snapshot(broker, objects, cadence_ms=600_000)
+    tables, start_ms, last = decode_snapshot(stored.payload).tables, now_ms() - seconds * 1000, None
+    stored.delete()
+    directory = ObjectIndex(broker.pk)
+    directory.refresh()
+    slots = [directory.by_name[Kind.QUEUE][ObjectName("v", name)] for name in details]
+    order = sorted(range(len(slots)), key=slots.__getitem__)
+    for second, columns in iter_polls(load, seconds):
+        if second == seconds - 10:
+            clear_broker_caches()
+        table = Table(tables[Kind.QUEUE].slots, {name: values[order] for name, values in columns.items()})
+        snapshot = Snapshot(start_ms + second * 1000, {**tables, Kind.QUEUE: table})
+        last = add_derived_columns(broker.pk, snapshot, directory, PollInputs(last=last))
+        save_snapshot(broker.pk, last, 10_000)
+    detect_problems(broker)
+    return broker
+
+
+def retry_then_move(message: Message) -> str:
+    """Fail on half of the messages, as Rebus does."""
+    return "ack" if message.luck > 0.5 else "requeue" if message.attempts < 4 else "move"
+
+
+def list_warnings() -> list[str]:
+    rows = [row for row in list_problem_rows() if row.severity != "notice"]
+    return [re.sub("[\u2066-\u2069]", "", f"{r.severity} {r.problem.fault.name}: {r.title}. {r.detail}") for r in rows]
+
+
+@pytest.mark.parametrize(
+    ("load", "expected"),
+    [
+        (Workload(fail(0.4)), r"warning work: Failing\. .* rejected and dead-lettered to parked"),
+        (Workload(fail(1)), r"critical work: Failing\. 100% of attempts"),
+        (Workload(fail(0.4), target=""), r"critical work: Losing rejected messages\. .* no dead-letter exchange"),
+        (Workload(fail(0.4, "move")), r"warning work: Failing\. .* moved to work_error"),
+        (Workload(fail(1), target="work.retry"), r"critical work: Failing\. .* retried through work\.retry"),
+        (Workload(fail_on_poison("crash"), prefetch=1), r"critical work: Redelivery loop\. .* none acked"),
+        (Workload(speed=1, ttl_s=20), r"warning work: Messages expiring\. .* dead-lettered to parked"),
+        (Workload(fail(0.4, "move"), error_queue="error"), r"warning error: Dead-letter queue growing"),
+        (Workload(fail(0.4, "move"), error_queue="error.work"), r"warning work: Failing\. .* moved to error\.work"),
+        (Workload(retry_then_move, error_queue="error"), r"warning work: Failing\. .* moved to error by"),
+        (Workload(fail(1), burst_every_s=200, speed=999), r"warning parked: Dead-letter queue growing.* from work\."),
+    ],
+)
+def test_fault_raises_exactly_one_warning(load: Workload, expected: str) -> None:
+    poll(load)
+    [warning] = list_warnings()
+    assert re.match(expected, warning)
+
+
+@pytest.mark.parametrize("load", [Workload(fail(0.02), rate=10), Workload(fail(1), fixed_s=300)])
+def test_trickle_or_fixed_failure_is_a_notice_with_its_source(load: Workload) -> None:
+    broker = poll(load, 500)
+    slots = dict(BrokerObject.objects.filter(kind="queue").values_list("name", "slot"))
+    assert list_warnings() == []
+    assert analyze_snapshot(get_latest_snapshot(broker.pk)).dead_letter_sources == {slots["parked"]: (slots["work"],)}
+
+
+def test_api_page_and_metrics_agree_with_the_handler() -> None:
+    load = Workload(fail(0.4))
+    broker, client = poll(load), signed_in(make_user(None, Role.VIEWER))
+    truth = Counter(outcome for second, outcome in load.log if 230 < second <= 350)
+    body = client.get(f"/api/v1/brokers/{broker.pk}/queues/v/work").json()
+    assert (body["outcomes"]["acked"], body["outcomes"]["rejected"]) == (truth["ack"], truth["reject"])
+    assert body["figures"]["failure_ratio"] == pytest.approx(truth["reject"] / truth.total(), abs=0.001)
+    assert [
+        item["name"] for item in client.get(f"/api/v1/brokers/{broker.pk}/queues?state=failing").json()["items"]
+    ] == ["work"]
+    assert client.get(f"/api/v1/brokers/{broker.pk}/queues/v/parked").json()["outcomes"]["other"] is None
+    page = client.get(build_queue_url(broker.pk, "v", "work")).context["page"]
+    assert (page.status.badges[0].word, page.cells["page.outcomes.rejected"].text) == ("Failing", str(truth["reject"]))
+    assert [name for name in page.outcome_labels if not page.cells[f"page.outcomes.{name}"].hidden] == [
+        "acked",
+        "rejected",
+    ]
+    snapshot = get_latest_snapshot(broker.pk)
+    assert snapshot.table(Kind.QUEUE).find_row(page.queue.slot) in find_indices_of_unhealthiest_queues(snapshot, 1)
+
+
+def test_loop_replaces_stalled_and_makes_lag_a_lower_bound() -> None:
+    broker = poll(Workload(fail_on_poison("requeue"), prefetch=1))
+    page = signed_in(make_user(None, Role.OPERATOR)).get(build_queue_url(broker.pk, "v", "work")).context["page"]
+    assert [(line.title, line.handle) for line in page.status.lines] == [("Redelivery loop", "")]
+    assert page.queue.get_metric("lag_source") == LagSource.AT_LEAST
+
+
+def test_severity_stays_critical_while_most_work_still_fails() -> None:
+    poll(Workload(lambda message: "reject" if message.entered_s < 340 or message.luck < 0.8 else "ack"), 480)
+    [warning] = list_warnings()
+    assert re.match(r"critical work: Failing\. [78]\d", warning)
+
+
+def test_expiry_can_be_marked_as_intended() -> None:
+    broker = poll(Workload(speed=1, ttl_s=20, target=""))
+    assert list_warnings()[0].startswith("critical work: Losing expired messages")
+    NewestOnly.objects.create(broker=broker, vhost="v", name="work", who="maya", at_ms=0)
+    detect_problems(broker)
+    assert not any("expir" in warning for warning in list_warnings())
+
+
+def test_reading_a_queue_is_recorded_after_its_lock_is_gone() -> None:
+    with lock_queue(poll(Workload(), 10), "v", "work"):
+        pass
+    assert [queue.name for queue in BrokerObject.objects.exclude(last_read_ms=None)] == ["work"]
+
+
+def test_rule_on_failure_ratio_is_offered_and_fires_in_a_backtest() -> None:
+    assert "queue.failure_ratio" in [name for _, options in build_metric_choices(Kind.QUEUE, "") for name, _ in options]
+    broker = poll(Workload(fail(0.4)))
+    rule = document_to_rule(
+        RuleDocument.model_validate({"name": "Failures", "measure": "failure_ratio", "above": "20%"})
+    )
+    rule.changed_ms = now_ms()
+    rule.save()
+    directory = ObjectIndex(broker.pk)
+    directory.refresh()
+    [alert] = run_backtest(compile_rule(rule), broker, directory, now_ms() - 900_000, now_ms())
+    assert directory.by_slot[Kind.QUEUE][alert.slot].name == "work"
