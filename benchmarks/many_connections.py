@@ -53,7 +53,7 @@ def _open_connections(broker: TestBroker, count: int, running: ExitStack) -> Non
 
 def _measure_broker_cpu(broker: TestBroker, count: int) -> None:
     from brokers.rabbitmq.endpoint import Endpoint
-    from brokers.rabbitmq.management import Management
+    from brokers.rabbitmq.management.client import Management
     from brokers.registry.connections import LIST_LIMITS
     from dashboard.common.on_demand import compute_cache_ttl_seconds
     from tests.support.waiting import wait_until

@@ -23,8 +23,8 @@ from benchmarks.baseline import (
     call_in_checkout,
     list_checkouts,
 )
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.incremental_parser import IncrementalParser
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
 from tests.support.played_cluster import SimulatedCluster, SimulatedNode
 
 _BUSY_SHARES = (0.01, 0.1, 0.5)

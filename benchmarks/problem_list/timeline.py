@@ -24,7 +24,7 @@ def _measure_recording(broker: Broker, count: int) -> Result:
     from brokers.core.clock import now_ms
     from brokers.polling.definitions.fetch import BrokerDefinitions
     from brokers.polling.definitions.object_details import convert_definitions_to_object_details
-    from brokers.rabbitmq.structs import Binding, Consumer, Exchange, Queue, QueueRef, Vhost
+    from brokers.rabbitmq.management.structs import Binding, Consumer, Exchange, Queue, QueueRef, Vhost
     from brokers.timeline.recorder import record_changes
 
     names = [f"queue.{number}" for number in range(count)]

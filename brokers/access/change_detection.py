@@ -16,7 +16,7 @@ from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.jobs.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 

@@ -6,7 +6,7 @@ import msgspec
 
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, ResponseError
 from brokers.rabbitmq.hosting import NOT_ON_SHARED_PLANS
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, Exchange, build_access_index
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import ExchangeDetail

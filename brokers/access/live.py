@@ -19,9 +19,9 @@ from brokers.access.state import fetch_permission_rows, get_management_api
 from brokers.access.usage.interpreter import INTERNAL_USERS
 from brokers.core.severity import RANKS, Severity
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.channels import ConnectionInfo
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
 from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, format_name_list

@@ -18,9 +18,9 @@ from brokers.access.records import (
     VhostWithMetadata,
     build_records,
 )
-from brokers.rabbitmq import response_errors
-from brokers.rabbitmq.http import BrokerResponse, Client
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Client
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, PermissionRow, TopicRow, build_access_index
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker

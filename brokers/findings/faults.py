@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from brokers.findings.health.problem import Code
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 BACKLOG = "backlog"
 ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."

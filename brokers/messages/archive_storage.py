@@ -25,7 +25,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import DEATH_HEADERS, get_delivery_count
+from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, get_delivery_count
 from brokers.registry.models import Broker
 
 # The maximum total size of the messages loaded from the archive at once.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.rabbitmq.amqp.fields import Table
-from brokers.rabbitmq.deaths import DEATH, DEATHS
+from brokers.rabbitmq.dead_letters.deaths import DEATH, DEATHS
 
 __all__ = ["DEATH", "DEATHS", "restore_death_header"]
 

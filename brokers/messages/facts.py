@@ -19,14 +19,14 @@ from brokers.messages.peek_planning import (
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
-from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError, UnauthorizedError
-from brokers.rabbitmq.management import UNNAMEABLE, Management
-from brokers.rabbitmq.policy import get_effective_value
-from brokers.rabbitmq.response_errors import build_missing_object_error
-from brokers.rabbitmq.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies, is_limit_policy, is_temporary_policy
+from brokers.rabbitmq.http.response_errors import build_missing_object_error
+from brokers.rabbitmq.management.client import UNNAMEABLE, Management
+from brokers.rabbitmq.management.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.policies.policy import get_effective_value
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_limit_policy, is_temporary_policy
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject

@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import DEATH_HEADERS, parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, parse_deaths
 
 DIGEST_SIZE = 16
 # Headers that a queue changes each time it delivers a message.

@@ -13,7 +13,7 @@ from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.messages.unacked import STATS_LAG_S
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from brokers.registry.models import Broker
 

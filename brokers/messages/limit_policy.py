@@ -18,9 +18,9 @@ from brokers.messages import facts
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import get_read_progress
 from brokers.messages.requeue_rules import get_requeue_rules
-from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
-from brokers.rabbitmq.structs import Policy
-from brokers.rabbitmq.vhost_policies import LIMIT_POLICY_PREFIX
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.policies.vhost import LIMIT_POLICY_PREFIX
 from brokers.registry.models import Broker
 
 # High enough that a later catch-all policy doesn't bring the limit back, and below Warren's temporary policies.

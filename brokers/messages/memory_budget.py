@@ -19,8 +19,8 @@ from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.facts import QueueInfo
 from brokers.messages.models import MemoryReservation
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnauthorizedError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Node
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Node
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 

@@ -16,7 +16,7 @@ from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers, find_message_origin
+from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers, find_message_origin
 
 _MIB: Final = 1 << 20
 _OFFSET: Final = b"x-stream-offset"

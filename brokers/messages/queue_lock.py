@@ -35,8 +35,8 @@ from brokers.messages.replay import rescued_messages
 from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError, ResponseError
-from brokers.rabbitmq.structs import Policy
-from brokers.rabbitmq.vhost_policies import GUARD_NAME
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.vhost import GUARD_NAME
 from brokers.registry.models import Broker, BrokerObject
 
 logger = logging.getLogger(__name__)

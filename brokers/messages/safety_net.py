@@ -21,15 +21,15 @@ from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.models import QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.reader import Reader
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import ChannelClosedError, build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
-from brokers.rabbitmq.derived_policy import DEAD_LETTER_KEYS, DELIVERY_LIMIT, derive_definition
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, ResponseError
-from brokers.rabbitmq.management import quote_path_segment
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.management.client import quote_path_segment
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.derived import DEAD_LETTER_KEYS, DELIVERY_LIMIT, derive_definition
 from brokers.registry.connections import get_amqp_address, get_management_user_client
 from brokers.registry.models import Broker
 

@@ -6,7 +6,7 @@ from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 
 # The management API reports a queue's counts up to 10 s late.

@@ -18,8 +18,8 @@ from brokers.polling.poll_context import ClaimLostError, PollContext
 from brokers.polling.steps.fetch import fetch_metrics
 from brokers.polling.steps.snapshot import build_poll_snapshot
 from brokers.polling.steps.update_capabilities import record_capabilities
+from brokers.rabbitmq.connect.listener_detection import diagnose_wrong_port_or_scheme
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.listener_detection import diagnose_wrong_port_or_scheme
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker

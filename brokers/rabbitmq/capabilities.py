@@ -11,9 +11,9 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.rabbitmq.hosting import describe_how_to_enable_prometheus
 from brokers.rabbitmq.identity import NOBODY, Identity, can_be_same_cluster
+from brokers.rabbitmq.management.structs import Node, Overview
 from brokers.rabbitmq.node_addresses import get_management_urls, get_prometheus_urls
-from brokers.rabbitmq.prometheus import build_other_broker_error
-from brokers.rabbitmq.structs import Node, Overview
+from brokers.rabbitmq.prometheus.client import build_other_broker_error
 
 OLDEST, NEWEST = (3, 10), (4, 3)
 ENTER_NODE_URLS = "If the nodes are reachable at other URLs, enter each node's Prometheus URL in the broker settings."

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from brokers.rabbitmq.errors import BadEndpointError, ErrorKind
-from brokers.rabbitmq.oauth import OAuthClient
+from brokers.rabbitmq.http.oauth import OAuthClient
 
 # The management plugin's default ports (see "Management Plugin" in RabbitMQ's documentation).
 DEFAULT_PORTS = {"http": 15672, "https": 15671}

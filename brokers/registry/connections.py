@@ -8,13 +8,13 @@ from ipaddress import ip_address
 
 from brokers.core.by_broker import BrokerCache
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
-from brokers.rabbitmq.deadline_sockets import resolve_host
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError
-from brokers.rabbitmq.hosted_metrics import create_prometheus_client
-from brokers.rabbitmq.http import Client, Limits
-from brokers.rabbitmq.incremental_parser import ParsersByUrl
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.deadline_sockets import resolve_host
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.prometheus.hosted_metrics import create_prometheus_client
+from brokers.rabbitmq.prometheus.incremental_parser import ParsersByUrl
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint

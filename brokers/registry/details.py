@@ -9,11 +9,11 @@ from typing import Any
 
 import msgspec
 
-from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import Reason
-from brokers.rabbitmq.dead_letters import SourceQueues
+from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
+from brokers.rabbitmq.dead_letters.queues import SourceQueues
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.libraries.work_patterns import LibraryPattern
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
 
 # The states that a broker reports for a queue that is not running.
 DOWN = frozenset({"down", "crashed", "stopped", "terminated", "noproc", "timeout"})

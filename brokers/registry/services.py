@@ -23,7 +23,7 @@ from brokers.rabbitmq.endpoint import (
     validate_token_url,
 )
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.oauth import parse_token_request_parameters
+from brokers.rabbitmq.http.oauth import parse_token_request_parameters
 from brokers.registry.credentials import DecryptionError, Secrets
 from brokers.registry.models import Broker, ObjectRevision
 from brokers.registry.settings import (

@@ -14,9 +14,9 @@ from django.db.models import Q
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.rabbitmq.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.own_queues import is_own_queue
-from brokers.rabbitmq.policy import does_pattern_match_name
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.policies.policy import does_pattern_match_name
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, UNDEFINED, KnownObject

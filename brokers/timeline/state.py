@@ -11,9 +11,9 @@ import zstandard
 
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import find_temporary_queues
+from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.own_queues import OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.structs import Exchange, Policy, Queue
+from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.slots import ObjectName, is_storable_name
 
 Settings = dict[str, Any]

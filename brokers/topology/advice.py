@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter
-from brokers.rabbitmq.policy import ARGUMENT, find_matching_policy, get_effective_settings
-from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter
+from brokers.rabbitmq.policies.policy import ARGUMENT, find_matching_policy, get_effective_settings
+from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget
 from brokers.topology.reading import Topology
 
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo, get_current_rate
-from brokers.rabbitmq.clients import summarize_connections
+from brokers.rabbitmq.connections.clients import summarize_connections
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo, get_current_rate
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME
-from brokers.rabbitmq.structs import Consumer
 
 # Fetching a channel's exchanges takes one request, so only this many of the busiest channels are fetched.
 _DETAILED_CHANNELS = 30

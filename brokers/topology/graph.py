@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from brokers.rabbitmq.header_bindings import get_arguments_to_match
-from brokers.rabbitmq.links import Link
+from brokers.rabbitmq.management.links import Link
 from brokers.rabbitmq.own_queues import is_replay_exchange
-from brokers.rabbitmq.routing import DEFAULT_EXCHANGE, Destination
+from brokers.rabbitmq.routing.header_bindings import get_arguments_to_match
+from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE, Destination
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import ExistingRetry, find_existing_retry_setups
 from brokers.topology.name_groups import Group, group_names_by_prefix

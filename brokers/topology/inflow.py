@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter
-from brokers.rabbitmq.routing import Destination
-from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter
+from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.routing.simulation import Destination
 from brokers.topology.reading import Topology
 
 _MOST = 500

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.dead_letter_routes import DeadLetterSettings, Reason
-from brokers.rabbitmq.routing import Hop, get_cc_routing_keys
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings, Reason
+from brokers.rabbitmq.routing.simulation import Hop, get_cc_routing_keys
 from brokers.topology.missed_bindings import NearMiss, find_almost_matching_bindings
 from brokers.topology.reading import Topology
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from brokers.cluster.readiness.releases import is_out_of_support
-from brokers.rabbitmq.dead_letter_problems import Code
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.dead_letters.problems import Code
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail
 from brokers.registry.temporary_queues import is_temporary_queue
 from brokers.topology.advice import Advice, AdviceItem

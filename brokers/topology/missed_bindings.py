@@ -10,14 +10,14 @@ from typing import Any
 
 from brokers.core.units.plurals import pluralize
 from brokers.rabbitmq.amqp.fields import Table
-from brokers.rabbitmq.header_bindings import (
+from brokers.rabbitmq.routing.header_bindings import (
     does_header_match_argument,
     get_arguments_to_match,
     headers_to_api_json,
     must_match_all_headers,
 )
-from brokers.rabbitmq.routing import Destination, Hop
-from brokers.rabbitmq.routing_keys import MANY, ONE, split_key_into_words
+from brokers.rabbitmq.routing.keys import MANY, ONE, split_key_into_words
+from brokers.rabbitmq.routing.simulation import Destination, Hop
 from brokers.topology.reading import Topology
 
 _SHOWN = 3

@@ -6,8 +6,8 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from brokers.rabbitmq.derived_policy import derive_definition
-from brokers.rabbitmq.policy import does_pattern_match_name
+from brokers.rabbitmq.policies.derived import derive_definition
+from brokers.rabbitmq.policies.policy import does_pattern_match_name
 from brokers.topology.reading import Topology
 
 

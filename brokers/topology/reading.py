@@ -9,12 +9,13 @@ from functools import cached_property
 from typing import Any
 
 from brokers.core import clock
-from brokers.rabbitmq import dead_letters, policy
-from brokers.rabbitmq.dead_letter_routes import DeadLetterSettings
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.dead_letters import queues as dead_letters
+from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
+from brokers.rabbitmq.policies import policy
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.routing.simulation import Router
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import Entry, ReadCache

@@ -24,10 +24,10 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from brokers.core.clock import DAY_MS
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from brokers.rabbitmq.operations.operation import LONGEST_NAME, Step
-from brokers.rabbitmq.policy import find_matching_policy, get_effective_value
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.rabbitmq.policies.policy import find_matching_policy, get_effective_value
 from brokers.topology.graph import Edge, Graph, Kind, Node, Way
 from brokers.topology.reading import Topology
 from brokers.topology.retry_policies import (

@@ -6,15 +6,15 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any, Final
 
-from brokers.rabbitmq.derived_policy import (
+from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.policies.derived import (
     DEAD_LETTER_KEYS,
     DELIVERY_LIMIT,
     PolicyConflictError,
     check_policy_change,
     is_delivery_limit_disabled,
 )
-from brokers.rabbitmq.policy import find_matching_policy, get_effective_value
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.policies.policy import find_matching_policy, get_effective_value
 from brokers.topology.queue_policy import build_queue_policy
 from brokers.topology.reading import Topology
 

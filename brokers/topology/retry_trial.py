@@ -17,10 +17,10 @@ import msgspec
 from brokers.core import clock
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import NotFoundError
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.connections import get_amqp_address, get_management_user_client
 from brokers.registry.models import Broker
 from brokers.topology.retry import RetryPlan, plan_retry

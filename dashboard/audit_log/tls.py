@@ -9,7 +9,7 @@ from django.conf import settings
 
 from brokers.alerts.channels import outgoing
 from brokers.alerts.channels.base import DeliveryError
-from brokers.rabbitmq.tls import load_client_certificate
+from brokers.rabbitmq.http.tls import load_client_certificate
 
 CA_FILE, CERT_FILE, KEY_FILE = (f"WARREN_AUDIT_FORWARD_{name}_FILE" for name in ("CA", "CERT", "KEY"))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django import template
 
-from brokers.rabbitmq.permission_levels import LEVELS, PermissionLevel
+from brokers.rabbitmq.connect.permission_levels import LEVELS, PermissionLevel
 
 register = template.Library()
 

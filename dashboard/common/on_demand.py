@@ -13,7 +13,7 @@ from typing import Generic, TypeVar
 
 from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker

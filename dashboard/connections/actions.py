@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers.rabbitmq.connection_close import close_connection
+from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.connections import get_http_clients, get_management_user_client

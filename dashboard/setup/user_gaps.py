@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from brokers.rabbitmq.connect_verdicts import CheckStatus
-from brokers.rabbitmq.permission_levels import FEATURES, LEVELS, Requirement
+from brokers.rabbitmq.connect.permission_levels import FEATURES, LEVELS, Requirement
+from brokers.rabbitmq.connect.verdicts import CheckStatus
 from dashboard.cluster.actions.connection_test import StepReport
 
 # Few applications set user_id, and the replay dialog reports it if Warren can't keep one.

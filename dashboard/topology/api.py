@@ -10,9 +10,9 @@ from pydantic import Field, WithJsonSchema
 
 from brokers.polling.definitions.dead_letter_overrides import load_vhost_overrides
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.routing import Destination, to_amqp_exchange_name
+from brokers.rabbitmq.routing.simulation import Destination, to_amqp_exchange_name
 from brokers.topology.graph import Kind, Way, build_graph
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import End, MessageTrace, trace_message

@@ -18,10 +18,10 @@ from brokers.alerts.channels.webhook.settings import Webhook
 from brokers.alerts.channels.webhook.transport import send_webhook
 from brokers.alerts.message import Message
 from brokers.core.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
-from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.http import Client, get_token_cache
-from brokers.rabbitmq.oauth import OAuthClient, TokenError
+from brokers.rabbitmq.http import deadline_sockets
+from brokers.rabbitmq.http.client import Client, get_token_cache
+from brokers.rabbitmq.http.oauth import OAuthClient, TokenError
 from dashboard.accounts.sso.claims import SsoError
 from dashboard.accounts.sso.http import ProviderSession
 from dashboard.audit_log.transports import SerializedEntry, send_lines

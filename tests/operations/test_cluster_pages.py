@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.rabbitmq.cluster import NodeDetail
+from brokers.rabbitmq.management.cluster import NodeDetail
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import register
 from tests.support.builders import make_broker, make_user

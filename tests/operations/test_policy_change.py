@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from brokers.rabbitmq.policy_change import (
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.change import (
     KeyChange,
     PolicyTarget,
     find_objects_matched_by_policies,
     preview_policy_change,
 )
-from brokers.rabbitmq.structs import Policy
 
 QUEUES = [
     PolicyTarget("orders.created", type="quorum"),

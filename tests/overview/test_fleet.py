@@ -17,7 +17,7 @@ from brokers.polling.models import BrokerEvent, PollState
 from brokers.polling.pacing.reasons import explain_incomplete_totals
 from brokers.polling.snapshot.events import detect_reachability_events
 from brokers.polling.state import Condition
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

@@ -12,8 +12,8 @@ from brokers.metrics.lag.exits.nacks import add_nack_rates, estimate_nack_rates,
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
-from brokers.rabbitmq.publish_outcomes import infer_nacked_count
+from brokers.rabbitmq.connections.publish_outcomes import infer_nacked_count
+from brokers.rabbitmq.management.channels import ChannelInfo, ChannelStats, Rate
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject, ObjectIndex
 

@@ -10,8 +10,8 @@ from brokers.polling.definitions.clients import (
     find_stuck_consumers,
     list_stuck_consumer_names,
 )
-from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
-from brokers.rabbitmq.structs import ChannelDetails, Consumer, QueueRef
+from brokers.rabbitmq.management.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
+from brokers.rabbitmq.management.structs import ChannelDetails, Consumer, QueueRef
 from brokers.registry.slots import ObjectName
 
 

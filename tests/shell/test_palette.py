@@ -13,7 +13,7 @@ from brokers.access.models import AccessSeen
 from brokers.access.records import Key, RecordKind
 from brokers.alerts.models import Rule
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Grant, Pin, Role, User

@@ -28,7 +28,7 @@ import psutil
 import pytest
 import requests
 
-from brokers.rabbitmq.permission_levels import LEVELS
+from brokers.rabbitmq.connect.permission_levels import LEVELS
 from dashboard.demo.local_rabbitmq import LocalBroker, find_rabbitmq_server_executable
 from tests.support import production_profile
 from tests.support.downloads import file_lock

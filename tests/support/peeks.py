@@ -20,7 +20,7 @@ from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.deaths import get_delivery_count
+from brokers.rabbitmq.dead_letters.deaths import get_delivery_count
 from brokers.rabbitmq.endpoint import Endpoint
 from tests.support.brokers import TestBroker
 

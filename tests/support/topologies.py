@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from brokers.topology.reading import Topology
 
 

@@ -8,8 +8,8 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
+from brokers.rabbitmq.management.structs import Consumer, Exchange, Queue, QueueRef, Vhost
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.structs import Consumer, Exchange, Queue, QueueRef, Vhost
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes
 from dashboard.accounts.audit import get_command_line_actor

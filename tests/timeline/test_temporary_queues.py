@@ -9,7 +9,7 @@ import zstandard
 
 from brokers.core.clock import now_ms
 from brokers.polling.definitions.fetch import BrokerDefinitions
-from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue, QueueRef, Vhost
+from brokers.rabbitmq.management.structs import Binding, Consumer, Policy, Queue, QueueRef, Vhost
 from brokers.timeline import tasks
 from brokers.timeline.models import AffectedObject, Baseline, TemporaryQueueSummary
 from brokers.timeline.recorder import record_changes

@@ -10,8 +10,8 @@ from unittest.mock import patch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.links import Link, LinkKind, LinkState
-from brokers.rabbitmq.structs import Exchange, MessageStats, Queue
+from brokers.rabbitmq.management.links import Link, LinkKind, LinkState
+from brokers.rabbitmq.management.structs import Exchange, MessageStats, Queue
 from brokers.topology.clients import Client
 from brokers.topology.graph import Kind, Way, build_graph
 from brokers.topology.layout import lay_out_graph

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from brokers.rabbitmq.amqp.json_fields import table_from_json
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import End, trace_message
 from tests.support.cases import all_cases

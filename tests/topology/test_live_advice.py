@@ -14,7 +14,7 @@ from brokers.core.clock import now_ms
 from brokers.problems.detection.advice_fixes import build_fix_links
 from brokers.problems.detection.advice_text import describe_advice
 from brokers.problems.detection.detectors.advice import collect_configuration_advice
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.live_advice import LiveMetrics, get_advice_from_live_metrics

@@ -11,7 +11,7 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.rabbitmq.structs import Policy, Queue
+from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.registry.models import Broker
 from brokers.topology.journey import trace_message
 from brokers.topology.reading import Topology, fetch_topology

@@ -11,10 +11,10 @@ import msgspec
 
 from brokers.access.plans.steps import PlannedChange, explain_topic_permission_conflict
 from brokers.access.records import Key, RecordKind, Value
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, quote_name
-from brokers.rabbitmq.http import BrokerResponse, Client, Limits
-from brokers.rabbitmq.management import Management, build_api_url
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits
+from brokers.rabbitmq.management.client import Management, build_api_url
 
 # About 160 bits. Unambiguous alphanumeric characters are safe in any shell, URL or file.
 _LETTERS: Final = "".join(sorted({*string.ascii_letters, *string.digits} - set("0O1lI")))

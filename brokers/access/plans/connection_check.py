@@ -20,7 +20,7 @@ from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 
 # How long clients get to confirm a close.
 _PATIENCE_S: Final = 2.0

@@ -12,8 +12,8 @@ from brokers.access.plans.drafts import ConnectionsAtRisk
 from brokers.access.plans.effects import Objects, compute_access_changes_per_user
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import RecordKind
-from brokers.rabbitmq.channels import ConnectionInfo
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.channels import ConnectionInfo
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.permissions.expression import EVERY_NAME
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 

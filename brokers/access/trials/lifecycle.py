@@ -14,7 +14,7 @@ from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import is_same_value
 from brokers.core import clock
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_management_user_client
 
 

@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, ResponseError, quote_name
 from brokers.rabbitmq.hosting import describe_how_to_enable_plugins, detect_hosting_provider
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 
 EVENT_EXCHANGE: Final = "amq.rabbitmq.event"
 LOG_EXCHANGE: Final = "amq.rabbitmq.log"

@@ -11,9 +11,9 @@ from brokers.access.usage.channels import ChannelTracker, OpenChannel
 from brokers.access.usage.events import Event, get_text_field, parse_pid
 from brokers.access.usage.operations import UsageOperation
 from brokers.access.usage.store import ActivityBatch, ActivityKey
-from brokers.rabbitmq.channels import get_client_library
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.rabbitmq.libraries.generated_names import build_family_regex, build_regex_for_generated_name
+from brokers.rabbitmq.management.channels import get_client_library
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, is_tap_object
 from brokers.registry.temporary_queues import is_temporary_queue
 

@@ -20,7 +20,7 @@ from brokers.core import clock, leases
 from brokers.core.leases import Lease
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_amqp_address, get_management_user_client
 from brokers.registry.models import Broker, BrokerObject
 

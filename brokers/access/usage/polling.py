@@ -16,11 +16,11 @@ from brokers.access.usage.store import ActivityBatch, ActivityKey
 from brokers.core import clock
 from brokers.polling.definitions.fetch import MOST_CHANNELS, BrokerDefinitions
 from brokers.polling.definitions.object_details import find_temporary_queues
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Consumer
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 

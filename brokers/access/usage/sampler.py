@@ -11,9 +11,9 @@ from brokers.access.usage.store import ActivityBatch
 from brokers.core import clock
 from brokers.polling.fetching import capability_cache
 from brokers.polling.models import PollState
-from brokers.rabbitmq import exposition
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.prometheus import Prometheus
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.client import Prometheus
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 

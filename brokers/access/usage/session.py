@@ -22,7 +22,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, ResponseError, quote_name
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 

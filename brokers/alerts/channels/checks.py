@@ -6,7 +6,7 @@ import re
 import ssl
 from urllib.parse import SplitResult, urlsplit
 
-from brokers.rabbitmq.tls import extract_pem_blocks
+from brokers.rabbitmq.http.tls import extract_pem_blocks
 
 _IN_A_URL = re.compile(r"[!-~]+")
 

@@ -9,7 +9,7 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import build_tls_context, check_connection
 from brokers.core.outbound_proxy.config import PROXY, is_proxy_configured
 from brokers.rabbitmq.errors import ErrorKind
-from brokers.rabbitmq.network_errors import translate_network_error
+from brokers.rabbitmq.http.network_errors import translate_network_error
 
 TLS_ADVICE: Final = {
     ErrorKind.TLS_UNTRUSTED: "Paste its CA certificate into “CA certificates”.",

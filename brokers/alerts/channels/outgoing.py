@@ -26,11 +26,11 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.proxy_guard import check_proxied_url
 from brokers.core import clock
 from brokers.core.outbound_proxy.config import OutboundProxy, get_proxy_for
-from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
 from brokers.rabbitmq.endpoint import bracket_ipv6, format_host_port
 from brokers.rabbitmq.errors import truncate_as_single_line
-from brokers.rabbitmq.network_errors import translate_network_error
-from brokers.rabbitmq.tls import create_verifying_tls_context
+from brokers.rabbitmq.http.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
+from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.http.tls import create_verifying_tls_context
 
 TOTAL_S = 10.0
 CONNECT_S = 5.0

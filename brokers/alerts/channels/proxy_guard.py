@@ -9,7 +9,7 @@ from django.conf import settings
 from brokers.alerts.address_guard import explain_why_address_is_blocked
 from brokers.alerts.channels.base import DeliveryError
 from brokers.core.outbound_proxy.config import TRUSTED_DOMAINS, OutboundProxy, is_ip_address
-from brokers.rabbitmq.deadline_sockets import is_cloud_metadata_address, try_resolve_host
+from brokers.rabbitmq.http.deadline_sockets import is_cloud_metadata_address, try_resolve_host
 
 
 def check_proxied_url(url: str, proxy: OutboundProxy, *, is_from_settings: bool) -> None:

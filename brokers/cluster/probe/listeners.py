@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url, find_amqp_address
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, ResponseError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
-from brokers.rabbitmq.clients import format_protocol
-from brokers.rabbitmq.decoding import decode_list
+from brokers.rabbitmq.connections.clients import format_protocol
 from brokers.rabbitmq.errors import ResponseError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.decoding import decode_list
+from brokers.rabbitmq.management.structs import ApiStruct, Binding, Consumer, Exchange, FeatureFlag, Node, Policy, Queue
 from brokers.rabbitmq.permissions.expression import parse_version
-from brokers.rabbitmq.structs import ApiStruct, Binding, Consumer, Exchange, FeatureFlag, Node, Policy, Queue
 
 S = TypeVar("S", bound=ApiStruct)
 

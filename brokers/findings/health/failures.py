@@ -12,7 +12,7 @@ from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.metrics.lag.exits.readings import RATIO, STATE, select_series
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 # The failure ratio above which a problem becomes critical, and down to which it stays critical.
 _NEARLY_ALL, _STILL_MOST = 0.9, 0.65

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-from brokers.rabbitmq.dead_letter_problems import Code
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.dead_letters.problems import Code
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail
 
 # The fraction of a byte limit at which message bodies fill a queue. It is lower for quorum queues, which also count

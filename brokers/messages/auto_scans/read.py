@@ -25,7 +25,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NoVhostPermissionsError
-from brokers.rabbitmq.structs import AUTO_SCAN_TAG
+from brokers.rabbitmq.management.structs import AUTO_SCAN_TAG
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)

@@ -28,7 +28,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries import Failure, find_origin, read_message
 from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values

@@ -15,7 +15,7 @@ from typing import Final
 
 from brokers.messages.content.decoding.values import encode_json
 from brokers.rabbitmq.amqp.properties import get_text_property
-from brokers.rabbitmq.deaths import DEATH, FAILED_IN
+from brokers.rabbitmq.dead_letters.deaths import DEATH, FAILED_IN
 from brokers.rabbitmq.libraries import Failure, find_origin, read_failure, read_message
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.catalog import is_delay_queue

@@ -15,7 +15,7 @@ from brokers.messages.groups.grouping import (
 )
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
-from brokers.rabbitmq.deaths import find_message_origin
+from brokers.rabbitmq.dead_letters.deaths import find_message_origin
 from brokers.rabbitmq.libraries import Failure, catalog, generic, symfony
 from brokers.rabbitmq.libraries.base import Message, get_text, parse_json
 from brokers.rabbitmq.libraries.traces import LONGEST, parse_exception_line

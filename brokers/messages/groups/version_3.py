@@ -13,8 +13,8 @@ from urllib.parse import unquote
 from brokers.messages.groups.grouping import group_failure
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.dead_letters import is_named_like_delay_queue
-from brokers.rabbitmq.deaths import DEATH, FAILED_IN, find_message_origin, parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import DEATH, FAILED_IN, find_message_origin, parse_deaths
+from brokers.rabbitmq.dead_letters.queues import is_named_like_delay_queue
 from brokers.rabbitmq.libraries import Failure, catalog, masstransit, read_failure
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.failures import find_library_record, is_rejection

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
-from brokers.rabbitmq.deaths import (
+from brokers.rabbitmq.dead_letters.deaths import (
     DEATH,
     DEATHS,
     FIRST_EXCHANGE,

@@ -11,7 +11,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.claims import read_claims
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
-from brokers.rabbitmq.deaths import SENT_BY, SENT_TO
+from brokers.rabbitmq.dead_letters.deaths import SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import read_message
 from brokers.rabbitmq.libraries.base import Message
 from brokers.rabbitmq.libraries.failures import is_rejection

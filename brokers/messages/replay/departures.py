@@ -28,7 +28,7 @@ from brokers.messages.replay.spec import REPLAY
 from brokers.messages.replay.state import load_state
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 
 from brokers.core import clock
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 
 # A queue goes idle after 1 to 22 s without a request. That timeout grows if a request wakes the queue within 11 s of
 # the previous one (`adjust_timeout_state` in RabbitMQ's gen_server2). The minimum also outlasts stale statistics.

@@ -39,7 +39,7 @@ from brokers.rabbitmq.amqp.properties import (
     replace_headers,
     split_headers,
 )
-from brokers.rabbitmq.deaths import (
+from brokers.rabbitmq.dead_letters.deaths import (
     DEATH_HEADERS,
     FAILED_IN,
     FIRST_EXCHANGE,

@@ -8,11 +8,11 @@ from functools import cached_property, lru_cache
 
 from brokers.messages.queue_limits import get_limits_that_reject_messages
 from brokers.messages.replay.claims import Address
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
-from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget, build_literal_routing_key
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.policies.vhost import VhostPolicies
+from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget, build_literal_routing_key
 from brokers.topology.reading import Topology
 
 _CACHED = 1024

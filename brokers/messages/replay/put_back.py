@@ -18,7 +18,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers
+from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers
 from brokers.rabbitmq.libraries import records_origin
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker

@@ -20,7 +20,7 @@ from brokers.messages.queue_limits import (
 from brokers.messages.replay.outgoing import Outgoing
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.vhost_policies import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.topology.reading import Topology
 
 _CACHED_AT_MOST = 10_000

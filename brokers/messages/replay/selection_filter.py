@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import parse_deaths
 
 
 class ReplayFilter:

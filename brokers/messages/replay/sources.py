@@ -9,8 +9,8 @@ from functools import cached_property, lru_cache
 from brokers.messages.replay.claims import Address, Claims
 from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
-from brokers.rabbitmq.dead_letters import is_named_like_delay_queue
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
+from brokers.rabbitmq.dead_letters.queues import is_named_like_delay_queue
 from brokers.rabbitmq.libraries.base import build_queue_origin
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name, is_delay_queue
 from brokers.rabbitmq.libraries.failures import is_rejection

@@ -10,7 +10,7 @@ from brokers.messages.replay.routes import TargetQueue
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import ChannelClosedError
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 
 

@@ -19,7 +19,7 @@ from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology

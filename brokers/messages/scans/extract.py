@@ -19,7 +19,7 @@ from brokers.messages.scans.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import ORIGIN_HEADERS, REPLAYS, Origin
+from brokers.rabbitmq.dead_letters.deaths import ORIGIN_HEADERS, REPLAYS, Origin
 from brokers.rabbitmq.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.

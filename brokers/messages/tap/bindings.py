@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple, Protocol
 
-from brokers.rabbitmq.header_bindings import get_arguments_to_match, must_match_all_headers
+from brokers.rabbitmq.management.structs import Binding, Exchange
 from brokers.rabbitmq.own_queues import is_own_queue, is_replay_exchange
-from brokers.rabbitmq.routing import get_key_pattern_for_binding, get_routing_type
-from brokers.rabbitmq.routing_keys import ANY_KEY, Key, StepBudget, TopicIndex
-from brokers.rabbitmq.structs import Binding, Exchange
+from brokers.rabbitmq.routing.header_bindings import get_arguments_to_match, must_match_all_headers
+from brokers.rabbitmq.routing.keys import ANY_KEY, Key, StepBudget, TopicIndex
+from brokers.rabbitmq.routing.simulation import get_key_pattern_for_binding, get_routing_type
 
 # Each binding is a write to the cluster's metadata store.
 MAX_COPIES: Final = 200

@@ -10,8 +10,8 @@ from typing import Final
 
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter, Step, Way
-from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget
+from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter, Step, Way
+from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, get_recent_topology
 

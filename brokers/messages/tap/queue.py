@@ -7,10 +7,10 @@ from typing import Final
 
 from brokers.messages.errors import TapError
 from brokers.rabbitmq.amqp.fields import Field, Table
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.own_queues import TAP_PREFIX
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.structs import Policy
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.policies.policy import find_matching_policy
+from brokers.rabbitmq.policies.vhost import VhostPolicies
 
 # A tap stops long before these limits. They protect the broker if Warren hangs.
 MAX_LENGTH: Final = 50_000

@@ -13,11 +13,11 @@ from brokers.messages.tap.bindings import BindingSelection, is_application_bindi
 from brokers.messages.tap.cycles import find_cycle_bindings, has_at_least_once_queues
 from brokers.messages.tap.queue import check_policies
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from brokers.rabbitmq.own_queues import TAP_PREFIX, is_own_queue
-from brokers.rabbitmq.routing import Router, to_amqp_exchange_name
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.policies.vhost import VhostPolicies
+from brokers.rabbitmq.routing.simulation import Router, to_amqp_exchange_name
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology, get_recent_topology

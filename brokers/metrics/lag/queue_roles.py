@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from brokers.core.by_broker import BrokerCache
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.slots import ObjectIndex
 
 Flags = NDArray[np.bool_]

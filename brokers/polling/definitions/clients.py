@@ -9,11 +9,11 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from brokers.metrics.lag.pauses import FIRST_GRACE_S
-from brokers.rabbitmq.channels import ChannelInfo
+from brokers.rabbitmq.connections.stuck_consumers import HeldMessages, is_consumer_stuck
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Consumer
-from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
+from brokers.rabbitmq.management.channels import ChannelInfo
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.registry.slots import ObjectName
 
 # Checking a channel takes one request, about 2 ms (measured).

@@ -18,7 +18,6 @@ from brokers.polling.definitions.clients import (
 from brokers.polling.pacing.reasons import MOST_CONSUMERS
 from brokers.polling.responses.channels import summarize_publishers
 from brokers.polling.responses.costs import RequestCost
-from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.errors import (
     BrokerError,
     ErrorKind,
@@ -28,10 +27,11 @@ from brokers.rabbitmq.errors import (
     UnreachableError,
     quote_name,
 )
-from brokers.rabbitmq.management import Management, RequestStats
+from brokers.rabbitmq.management.channels import ChannelInfo
+from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.management.streams import StreamConsumer
+from brokers.rabbitmq.management.structs import Binding, Consumer, Exchange, Node, Overview, Policy, Queue, Vhost
 from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG
-from brokers.rabbitmq.streams import StreamConsumer
-from brokers.rabbitmq.structs import Binding, Consumer, Exchange, Node, Overview, Policy, Queue, Vhost
 from brokers.registry.connections import BrokerClients
 
 # Limits for a whole refresh: seconds, and total bytes of all responses.

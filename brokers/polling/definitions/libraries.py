@@ -8,8 +8,8 @@ from brokers.polling.definitions.clients import get_channel_key
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.rabbitmq.libraries import celery, symfony
 from brokers.rabbitmq.libraries.work_patterns import CELERY, DRAMATIQ, SYMFONY, LibraryPattern, recognize_client_queue
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.rabbitmq.own_queues import is_replay_exchange
-from brokers.rabbitmq.structs import Consumer
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
 from brokers.registry.temporary_queues import is_temporary_queue

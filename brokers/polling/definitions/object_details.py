@@ -24,14 +24,15 @@ from brokers.polling.definitions.libraries import LibraryRecognizer
 from brokers.polling.definitions.super_streams import map_partitions_to_super_streams
 from brokers.polling.responses.channels import sum_prefetch_by_queue
 from brokers.polling.responses.protocols import detect_amqp091_only_queues
-from brokers.rabbitmq import dead_letters, policy
-from brokers.rabbitmq.dead_letter_candidates import find_dead_letter_candidates
-from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
-from brokers.rabbitmq.dead_letters import DeadLetterSettings, SourceQueues
+from brokers.rabbitmq.dead_letters import queues as dead_letters
+from brokers.rabbitmq.dead_letters.candidates import find_dead_letter_candidates
+from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
+from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, SourceQueues
 from brokers.rabbitmq.libraries import dramatiq
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.routing_keys import StepBudget
-from brokers.rabbitmq.structs import Binding, Exchange, Node, Policy, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Node, Policy, Queue
+from brokers.rabbitmq.policies import policy
+from brokers.rabbitmq.routing.keys import StepBudget
+from brokers.rabbitmq.routing.simulation import Router
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import KnownObject, ObjectName
 from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue

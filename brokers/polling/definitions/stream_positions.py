@@ -21,7 +21,7 @@ from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.responses.streams import KEPT, TappedStream
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
-from brokers.rabbitmq.structs import QueueRef
+from brokers.rabbitmq.management.structs import QueueRef
 from brokers.registry.slots import ObjectIndex
 
 _GENERATED_TAG: Final = re.compile(r"amq\.|ctag|stream\.subid|None\d")

@@ -19,19 +19,19 @@ from brokers.polling.fetching.prometheus_discovery import LIMITS, locate_prometh
 from brokers.polling.models import PollState
 from brokers.polling.pacing.plan import PollingCapabilities
 from brokers.polling.responses.costs import RequestCost
-from brokers.rabbitmq import prometheus_verification
 from brokers.rabbitmq.capabilities import detect_capabilities, explain_missing_prometheus_listener
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
-from brokers.rabbitmq.hosted_metrics import INTERVAL_ADVICE, get_shortest_scrape_interval_s
 from brokers.rabbitmq.hosting import detect_hosting_provider
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.management import Management, RequestStats
-from brokers.rabbitmq.structs import Node
+from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.management.structs import Node
+from brokers.rabbitmq.prometheus import verification
+from brokers.rabbitmq.prometheus.hosted_metrics import INTERVAL_ADVICE, get_shortest_scrape_interval_s
 from brokers.registry.connections import POLL_LIMITS, BrokerClients
 from brokers.registry.models import Broker
 
 # Allows for two management API requests plus Prometheus endpoint discovery and verification.
-LONGEST_S = 2 * POLL_LIMITS.total + 3 * LIMITS.total + prometheus_verification.TOTAL_S
+LONGEST_S = 2 * POLL_LIMITS.total + 3 * LIMITS.total + verification.TOTAL_S
 Measured = Callable[[RequestStats], None]
 
 

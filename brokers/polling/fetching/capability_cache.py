@@ -19,7 +19,7 @@ from brokers.polling.responses.types import NodeReport
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.hosting import describe_how_to_enable_prometheus, detect_hosting_provider
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.prometheus import build_load_balancer_error
+from brokers.rabbitmq.prometheus.client import build_load_balancer_error
 
 # How often the overview is fetched. The shorter interval applies if node restarts can't be detected or the cluster is
 # partly upgraded.

@@ -16,12 +16,12 @@ import msgspec
 
 from brokers.polling.fetching.capability_cache import CachedCapabilities, decode_capabilities
 from brokers.polling.snapshot.events import decode_polled_broker
-from brokers.rabbitmq.deadline_sockets import resolve_host
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.http import Client, Limits
+from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.deadline_sockets import resolve_host
 from brokers.rabbitmq.identity import Identity, can_be_same_cluster
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import BrokerClients, get_http_clients
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import UnreachableAddress, get_unreachable_status, save_unreachable_status

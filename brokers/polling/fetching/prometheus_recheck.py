@@ -13,8 +13,8 @@ from brokers.polling.fetching.capability_cache import CachedCapabilities
 from brokers.polling.responses.types import NodeReport, Scrape
 from brokers.polling.snapshot.events import PolledBroker
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.prometheus_verification import PrometheusVerifier, Verdict
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.prometheus.verification import PrometheusVerifier, Verdict
 from brokers.registry.connections import BrokerClients
 
 logger = logging.getLogger(__name__)

@@ -21,9 +21,9 @@ from brokers.polling.responses.families import DETAILED_NAMES, PLAIN_NAMES
 from brokers.polling.responses.types import NodeReport, Samples, Scrape
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnauthorizedError
-from brokers.rabbitmq.http import Client
-from brokers.rabbitmq.management import Management, RequestStats
-from brokers.rabbitmq.prometheus import Prometheus
+from brokers.rabbitmq.http.client import Client
+from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.prometheus.client import Prometheus
 from brokers.registry.connections import BrokerClients
 
 # The deadline for management API lists and for the requests that follow queue depths.

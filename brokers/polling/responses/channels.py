@@ -11,8 +11,8 @@ from functools import partial
 
 import msgspec
 
-from brokers.rabbitmq.channels import ChannelInfo, Rate
-from brokers.rabbitmq.structs import Consumer
+from brokers.rabbitmq.management.channels import ChannelInfo, Rate
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.registry.slots import ObjectName
 
 # Maximum number of channels kept in each list (with and without confirms).

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.polling.responses.types import NodeReport, ObjectMetrics
-from brokers.rabbitmq.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost
+from brokers.rabbitmq.management.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost
 
 
 def build_node_reports(nodes: list[Node] | None) -> tuple[NodeReport, ...] | None:

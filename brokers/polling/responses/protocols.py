@@ -15,7 +15,7 @@ from brokers.metrics.lag.uncounted import UNCOUNTED, OtherProtocolCounts
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.types import Scrape
-from brokers.rabbitmq.structs import ChannelDetails, Consumer
+from brokers.rabbitmq.management.structs import ChannelDetails, Consumer
 from brokers.registry.slots import ObjectName
 
 _RECEIVED = "rabbitmq_global_messages_received_total"

@@ -18,9 +18,9 @@ from numpy.typing import NDArray
 from brokers.core.by_broker import BrokerCache
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.snapshot.slot_positions import NOBODY, IdArrayCache, ValuesById
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.incremental_parser import Labels
 from brokers.rabbitmq.own_queues import is_tap_object
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.incremental_parser import Labels
 from brokers.registry.slots import UNDEFINED, ObjectIndex, ObjectName
 from brokers.registry.temporary_queues import is_deleted_if_unreported, is_known_as_temporary
 

@@ -22,8 +22,8 @@ from brokers.polling.responses.types import Scrape
 from brokers.polling.snapshot.events import decode_polled_broker
 from brokers.polling.snapshot.labels import get_label_cache
 from brokers.polling.steps.early_depths import choose_patience_s, publish_early_depths
-from brokers.rabbitmq import prometheus_verification
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
+from brokers.rabbitmq.prometheus import verification
 from brokers.registry.connections import BrokerClients
 from brokers.registry.connections import get_http_clients as clients_of
 
@@ -79,7 +79,7 @@ def _recheck_prometheus_if_due(poll: PollContext, responses: PollResponses) -> P
     cached, before = responses.check.capabilities, decode_polled_broker(poll.broker.poll_state.facts)
     if not prometheus_recheck.is_recheck_due(cached, before, responses.answers, poll.began_ms):
         return responses
-    poll.renew_claim(int(prometheus_verification.TOTAL_S * 1000))
+    poll.renew_claim(int(verification.TOTAL_S * 1000))
     if prometheus_recheck.are_metrics_from_other_cluster(clients_of(poll.broker), cached, responses.answers):
         return _rediscover_and_fetch(poll)
     poll.check = replace(responses.check, capabilities=msgspec.structs.replace(cached, verified_ms=poll.began_ms))

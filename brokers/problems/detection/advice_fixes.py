@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 
 from django.urls import reverse
 
-from brokers.rabbitmq.dead_letter_problems import Code
-from brokers.rabbitmq.derived_policy import PolicyConflictError
+from brokers.rabbitmq.dead_letters.problems import Code
+from brokers.rabbitmq.policies.derived import PolicyConflictError
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.queue_policy import build_queue_policy
 from brokers.topology.reading import Topology

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.timeline.state import Settings, VhostState
 
 # "queue" or "exchange", and the name.

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from brokers.rabbitmq import tls
-from brokers.rabbitmq.deadline_sockets import CALL, connect_socket, resolve_host
 from brokers.rabbitmq.endpoint import AMQP_PORTS, Endpoint, bracket_ipv6
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, UnauthorizedError, UnreachableError
 from brokers.rabbitmq.hosting import detect_hosting_provider
+from brokers.rabbitmq.http import tls
+from brokers.rabbitmq.http.deadline_sockets import CALL, connect_socket, resolve_host
+from brokers.rabbitmq.management.structs import Listener, Overview
 from brokers.rabbitmq.node_addresses import get_listener_hosts, is_loopback
-from brokers.rabbitmq.structs import Listener, Overview
 
 # Maps the broker's listener protocol names to URL schemes.
 _SCHEMES = {"amqp": "amqp", "amqp/ssl": "amqps"}

@@ -14,7 +14,6 @@ from functools import cached_property, partial
 from types import TracebackType
 
 from brokers.core import clock
-from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel
@@ -24,9 +23,10 @@ from brokers.rabbitmq.amqp.sasl import build_login_refused_error, choose_sasl_lo
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY, sign_in_and_verify_broker
 from brokers.rabbitmq.amqp.wire import FRAME_MAX, FrameTransport
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
-from brokers.rabbitmq.http import get_token_cache
-from brokers.rabbitmq.network_errors import translate_network_error
-from brokers.rabbitmq.token_cache import TokenCache
+from brokers.rabbitmq.http import deadline_sockets
+from brokers.rabbitmq.http.client import get_token_cache
+from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.http.token_cache import TokenCache
 
 _HEARTBEAT_S = 60
 _CHANNEL_MAX = 65535

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.errors import build_password_refused_error
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError, truncate_as_single_line
-from brokers.rabbitmq.http import get_bearer_token
-from brokers.rabbitmq.sign_in_errors import build_token_rejected_error
+from brokers.rabbitmq.http.client import get_bearer_token
+from brokers.rabbitmq.http.sign_in_errors import build_token_rejected_error
 
 _USE_CERTIFICATE = "“Sign in to AMQP with the client certificate”"
 

@@ -21,7 +21,6 @@ from http import HTTPStatus
 from typing import Protocol
 
 from brokers.core import clock
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.errors import (
     UnverifiedBrokerError,
@@ -29,12 +28,13 @@ from brokers.rabbitmq.amqp.errors import (
     build_unverified_connection_error,
     build_wrong_broker_error,
 )
-from brokers.rabbitmq.channels import ConnectionRef
-from brokers.rabbitmq.decoding import decode_list
 from brokers.rabbitmq.endpoint import Endpoint, bracket_ipv6
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, ResponseError
-from brokers.rabbitmq.http import BrokerResponse, Limits
-from brokers.rabbitmq.management import UNNAMEABLE, Management, build_api_url
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Limits
+from brokers.rabbitmq.management.channels import ConnectionRef
+from brokers.rabbitmq.management.client import UNNAMEABLE, Management, build_api_url
+from brokers.rabbitmq.management.decoding import decode_list
 
 NONCE_PROPERTY = "warren_connection_id"
 # This also matches `^warren\.safety\.`, the configure permission that existing installations have.

@@ -19,7 +19,7 @@ from brokers.rabbitmq.amqp.errors import (
     build_wrong_protocol_error,
 )
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
-from brokers.rabbitmq.tls import translate_ssl_error
+from brokers.rabbitmq.http.tls import translate_ssl_error
 
 _FRAME = struct.Struct(">BHI")
 FRAME_MAX = 131_072

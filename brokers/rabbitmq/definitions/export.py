@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.definitions.sections import SECTIONS, Record, is_own_route
 from brokers.rabbitmq.definitions.settings import QUEUE_TYPE, normalize_queue_type
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, quote_name
-from brokers.rabbitmq.http import Client, Limits
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.management.client import Management
 
 # Exporting a large broker's definitions takes longer than any poll.
 LIMITS: Final = Limits(connect=3.0, read=120.0, total=180.0, max_bytes=256 * 1024 * 1024)

@@ -9,11 +9,11 @@ from typing import Final
 
 import msgspec
 
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.definitions.comparison import Difference
 from brokers.rabbitmq.errors import RejectedError, truncate_as_single_line
-from brokers.rabbitmq.http import BrokerResponse, Client, Limits
-from brokers.rabbitmq.management import build_api_url
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits
+from brokers.rabbitmq.management.client import build_api_url
 
 _LIMITS: Final = Limits(connect=3.0, read=300.0, total=300.0)
 # RabbitMQ returns 500 for some invalid records.

@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.fields import decode_value
 from brokers.rabbitmq.amqp.properties import (
     NONE,
 )
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.access import ClientTraits, LibraryNeed
 
 _split_object = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode

@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.properties import (
     NONE,
     get_raw_headers,
 )
-from brokers.rabbitmq.deaths import DEATHS, FAILED_IN, ORIGIN_HEADERS, REPLAYS, SENT_BY, SENT_TO
+from brokers.rabbitmq.dead_letters.deaths import DEATHS, FAILED_IN, ORIGIN_HEADERS, REPLAYS, SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import (
     celery,
     dramatiq,

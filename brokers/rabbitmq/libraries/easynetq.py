@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from brokers.rabbitmq.amqp.fields import Decimal, Field
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.access import PUBLISH, ClientTraits, LibraryNeed
 from brokers.rabbitmq.libraries.base import (
     Failure,

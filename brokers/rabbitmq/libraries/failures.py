@@ -16,8 +16,7 @@ from brokers.rabbitmq.amqp.properties import (
     replace_headers,
     split_headers,
 )
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue, is_named_like_delay_queue
-from brokers.rabbitmq.deaths import (
+from brokers.rabbitmq.dead_letters.deaths import (
     DEATH,
     DEATHS,
     FIRST_EXCHANGE,
@@ -28,6 +27,7 @@ from brokers.rabbitmq.deaths import (
     parse_deaths,
     parse_deaths_newest_first,
 )
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue, is_named_like_delay_queue
 from brokers.rabbitmq.libraries import catalog, generic
 from brokers.rabbitmq.libraries.base import (
     Failure,

@@ -10,7 +10,7 @@ from brokers.rabbitmq.amqp.properties import (
     Properties,
     encode_properties,
 )
-from brokers.rabbitmq.deaths import DEATH_HEADERS
+from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS
 from brokers.rabbitmq.libraries.base import (
     get_object,
     get_text,

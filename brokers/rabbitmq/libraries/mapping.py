@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.base import Failure, build_queue_origin
 from brokers.rabbitmq.libraries.generic import parse_error_value
 from brokers.rabbitmq.libraries.traces import LONGEST, complete_failure

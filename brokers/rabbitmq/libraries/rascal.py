@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, decode_value,
 from brokers.rabbitmq.amqp.properties import (
     edit_properties,
 )
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.base import (
     Failure,
     Library,

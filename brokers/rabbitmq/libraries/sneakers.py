@@ -10,7 +10,7 @@ import base64
 from typing import Any, Final
 
 from brokers.rabbitmq.amqp.properties import edit_properties
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.base import (
     Failure,
     Library,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.base import (
     Library,
     Message,

@@ -19,7 +19,7 @@ from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from brokers.rabbitmq.amqp.properties import edit_properties
-from brokers.rabbitmq.deaths import FIRST_KEY, Origin
+from brokers.rabbitmq.dead_letters.deaths import FIRST_KEY, Origin
 from brokers.rabbitmq.libraries import php
 from brokers.rabbitmq.libraries.access import ClientTraits, LibraryNeed, escape_name
 from brokers.rabbitmq.libraries.base import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import unquote
 
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries.base import (
     Library,
     Message,

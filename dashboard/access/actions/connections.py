@@ -19,7 +19,7 @@ from brokers.access.plans.connections import AffectedConnection
 from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.rabbitmq.connection_close import close_connection
+from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import format_name_list

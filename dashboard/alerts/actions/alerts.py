@@ -12,7 +12,7 @@ from brokers.alerts.models import OPEN, Alert, Rule, Silence
 from brokers.core import clock
 from brokers.core.units.patterns import escape_glob, unescape_glob
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker

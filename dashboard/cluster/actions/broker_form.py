@@ -17,9 +17,9 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 
+from brokers.rabbitmq.connect.typed_urls import complete_management_url
 from brokers.rabbitmq.endpoint import get_url_port, parse_http_url, split_url_list
 from brokers.rabbitmq.errors import BadEndpointError
-from brokers.rabbitmq.typed_urls import complete_management_url
 from brokers.registry.credentials import SECRETS
 from brokers.registry.services import suggest_broker_name, validate_broker
 from brokers.registry.settings import COLUMNS, NO_OAUTH, BrokerInput

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from brokers.core import clock
 from brokers.core.text import formats
-from brokers.rabbitmq import connect_check
-from brokers.rabbitmq.connect_check import ConnectionCheck
-from brokers.rabbitmq.connect_verdicts import FeatureCheck
+from brokers.rabbitmq.connect import check
+from brokers.rabbitmq.connect.check import ConnectionCheck
+from brokers.rabbitmq.connect.verdicts import FeatureCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.settings import BrokerInput, build_endpoint
@@ -19,7 +19,7 @@ from brokers.registry.settings import BrokerInput, build_endpoint
 logger = logging.getLogger(__name__)
 
 # The check normally times out on its own before this deadline.
-DEADLINE_S = connect_check.TOTAL_S + 2
+DEADLINE_S = check.TOTAL_S + 2
 # How long adding a broker waits for the first sign-in.
 FIRST_ANSWER_S = 6.0
 # The step that proves that the broker is reachable and accepts the credentials.
@@ -66,7 +66,7 @@ class SignInResult:
 def try_sign_in(broker: BrokerInput) -> SignInResult:
     """Sign in to a broker the way the poller does, waiting at most FIRST_ANSWER_S seconds."""
     steps = run_connection_test_with_deadline(broker, deadline_s=FIRST_ANSWER_S, last=SIGN_IN)
-    failed = next((step for step in steps if step.state == connect_check.CheckStatus.CRITICAL), None)
+    failed = next((step for step in steps if step.state == check.CheckStatus.CRITICAL), None)
     if failed is None:
         return SignInResult({})
     detail = f"{failed.detail} {failed.remedy}".strip()
@@ -118,16 +118,16 @@ def summarize_connection_test(steps: list[StepReport]) -> tuple[str, str]:
     """Return a connection test's overall state and a one-line summary, or two empty strings if `steps` is empty."""
     if not steps:
         return "", ""
-    failed = [step.name for step in steps if step.state == connect_check.CheckStatus.CRITICAL]
+    failed = [step.name for step in steps if step.state == check.CheckStatus.CRITICAL]
     if failed:
         return "critical", f"Failed: {', '.join(failed)}"
-    warned = [step.name for step in steps if step.state == connect_check.CheckStatus.WARNING]
+    warned = [step.name for step in steps if step.state == check.CheckStatus.WARNING]
     return ("warning", f"Connected. Warnings: {', '.join(warned)}") if warned else ("ok", "Connected")
 
 
 def _run_connection_checks(place: Endpoint, outbox: queue.Queue[StepReport | None], last: str) -> None:
     try:
-        for step in connect_check.run_connection_test(place):
+        for step in check.run_connection_test(place):
             outbox.put(_build_step_report(step))
             if step.name == last:
                 break
@@ -140,6 +140,6 @@ def _run_connection_checks(place: Endpoint, outbox: queue.Queue[StepReport | Non
 
 def _build_step_report(step: ConnectionCheck) -> StepReport:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
-    took = "" if step.verdict is connect_check.CheckStatus.IDLE else milliseconds
+    took = "" if step.verdict is check.CheckStatus.IDLE else milliseconds
     commands = "\n".join(step.commands)
     return StepReport(step.name, step.verdict.value, step.detail, step.remedy, commands, took, step.kind, step.features)

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from django import forms
 
+from brokers.rabbitmq.connect.typed_urls import complete_management_url
 from brokers.rabbitmq.endpoint import strip_credentials
-from brokers.rabbitmq.typed_urls import complete_management_url
 from brokers.registry.credentials import SECRETS
 from brokers.registry.settings import COLUMNS, BrokerInput
 from dashboard.cluster.actions.broker_form import (

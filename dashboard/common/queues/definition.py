@@ -10,8 +10,8 @@ from typing import Any
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
 from brokers.findings.health.nodes import build_node_name_shortener
-from brokers.rabbitmq.policy import DEFAULT, Setting, get_effective_settings
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.policy import DEFAULT, Setting, get_effective_settings
 from brokers.registry.details import QueueDetail
 
 _LONGEST = 400

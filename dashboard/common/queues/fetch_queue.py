@@ -8,9 +8,9 @@ from dataclasses import dataclass
 import msgspec
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, cast
 
-from brokers.rabbitmq.channels import ChannelInfo
+from brokers.rabbitmq.management.channels import ChannelInfo
 from dashboard.accounts.rights import Rights
 from dashboard.common.links.connections import build_connection_url
 from dashboard.common.lists.columns import Column, Indices, StaticCell

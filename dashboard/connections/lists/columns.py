@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from brokers.core.text import formats
-from brokers.rabbitmq.clients import ClientState
+from brokers.rabbitmq.connections.clients import ClientState
 from dashboard.common.lists.columns import Column, Floats, StaticCell
 from dashboard.common.lists.listing import build_broker_column
 from dashboard.common.lists.selection import compute_ranks

@@ -10,7 +10,7 @@ import numpy as np
 
 from brokers.core.text import formats
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.rabbitmq.clients import ClientConnection, ClientState
+from brokers.rabbitmq.connections.clients import ClientConnection, ClientState
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from dashboard.accounts.rights import Rights
 from dashboard.common.links.connections import build_client_url, build_connection_url

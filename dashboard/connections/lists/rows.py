@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from brokers.polling.state import Condition
-from brokers.rabbitmq.clients import ClientConnection, ClientState
+from brokers.rabbitmq.connections.clients import ClientConnection, ClientState
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.columns import Floats

@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 
 from brokers.core.text import formats
-from brokers.rabbitmq.channels import ChannelInfo
-from brokers.rabbitmq.clients import ClientConnection
+from brokers.rabbitmq.connections.clients import ClientConnection
+from brokers.rabbitmq.connections.publish_outcomes import infer_nacked_count
 from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management.channels import ChannelInfo
 from brokers.rabbitmq.operations.calls import OperationCalls
-from brokers.rabbitmq.publish_outcomes import infer_nacked_count
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker

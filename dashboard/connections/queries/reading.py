@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from brokers.core import clock
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
-from brokers.rabbitmq.clients import ClientConnection, summarize_connections
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.connections.clients import ClientConnection, summarize_connections
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.models import Broker
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
 from dashboard.connections.queries.handles import hash_connection_name

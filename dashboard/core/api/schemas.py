@@ -49,7 +49,7 @@ def validate_storable_text(text: str) -> str:
 
 
 # Text from a client. PostgreSQL can't store NUL, and UTF-8 can't encode lone surrogates. Stored names contain neither
-# (see brokers.rabbitmq.decoding).
+# (see brokers.rabbitmq.management.decoding).
 Text = Annotated[str, AfterValidator(validate_storable_text)]
 
 

@@ -14,7 +14,7 @@ from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
 from brokers.messages.peeking import PeekReport
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.http import BrokerResponse
+from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.registry.models import Broker
 from brokers.timeline.own_changes import delete_affected_object_records, record_proxied_removal
 from dashboard.accounts.audit import ActionRefusedError, Actor, act

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq import response_errors
-from brokers.rabbitmq.http import BrokerResponse, Client
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Client
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from dashboard.integrations.gateway import vhost_filter

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from threading import Lock
 
-from brokers.rabbitmq.http import BrokerResponse
+from brokers.rabbitmq.http.client import BrokerResponse
 
 # Pending requests per broker, so that a slow broker can't use up Warren's threads.
 MOST_WAITING = 64

@@ -8,7 +8,7 @@ from django.core.management.base import CommandError, CommandParser
 
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.routing import to_amqp_exchange_name
+from brokers.rabbitmq.routing.simulation import to_amqp_exchange_name
 from brokers.topology.journey import trace_message
 from brokers.topology.reading import fetch_topology
 from dashboard.core.forms.json_check import parse_headers_json

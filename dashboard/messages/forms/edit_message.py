@@ -12,7 +12,7 @@ from brokers.messages.replay.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.rabbitmq.deaths import SENT_BY, Origin
+from brokers.rabbitmq.dead_letters.deaths import SENT_BY, Origin
 from dashboard.core.forms.fields import Checkbox
 from dashboard.messages.actions.masked_edits import (
     MASKS_CHANGED,

@@ -21,8 +21,8 @@ from brokers.findings.health.text.dead_letter_routes import LabelWithTooltip
 from brokers.metrics.series.collected import include_collected
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import find_history_start_ms
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.lists.columns import Indices

@@ -12,7 +12,7 @@ from brokers.core.by_broker import BrokerCache
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.findings.health.text.dead_letter_routes import ANY_KEY, describe_routing_problem
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
 from brokers.registry.details import QueueDetail
 from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
 

@@ -24,7 +24,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
-from brokers.rabbitmq.deaths import Origin, parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import Origin, parse_deaths
 
 # The number of body characters shown. The download has the full body.
 MOST_SHOWN: Final = 16_384

@@ -16,7 +16,7 @@ from brokers.messages.replay.route_lookup import count_by_source_queue
 from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.routing_keys import BudgetSpentError
+from brokers.rabbitmq.routing.keys import BudgetSpentError
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.queries.peek_callout import parse_message_count

@@ -9,7 +9,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

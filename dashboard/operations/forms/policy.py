@@ -14,9 +14,9 @@ from django import forms
 
 from brokers.core.units.counts import parse_count
 from brokers.core.units.numbers import format_number
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.arguments import ARGUMENTS
 from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
-from brokers.rabbitmq.structs import Policy
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Name, OpenChoice, WholeNumber
 from dashboard.operations.queries.policies.rows import APPLIES_TO

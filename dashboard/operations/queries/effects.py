@@ -12,7 +12,7 @@ from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
-from brokers.rabbitmq.vhost_policies import is_limit_policy
+from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.registry.models import Broker
 
 _NAMED: Final = 4

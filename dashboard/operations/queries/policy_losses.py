@@ -12,13 +12,13 @@ import msgspec
 
 from brokers.core.text import formats
 from brokers.core.text.field_errors import describe_msgspec_error
-from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT
 from brokers.rabbitmq.errors import RejectedError
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.policy_limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, find_limits_lowered_by_edits
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT
+from brokers.rabbitmq.policies.limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, find_limits_lowered_by_edits
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
 

@@ -12,9 +12,9 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core import clock
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access

@@ -13,7 +13,7 @@ import numpy as np
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.publish_outcomes import are_confirms_delayed
+from brokers.rabbitmq.connections.publish_outcomes import are_confirms_delayed
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import build_lag_cell

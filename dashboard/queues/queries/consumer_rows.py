@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 
 from brokers.core.text import formats
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
-from brokers.rabbitmq.structs import Consumer
-from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
+from brokers.rabbitmq.connections.stuck_consumers import HeldMessages, is_consumer_stuck
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.structs import Consumer
 from dashboard.common.queues.definition import format_arguments
 
 

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.policies.policy import get_effective_value
 from dashboard.common.queues.arrays import decode_queue_detail, get_queue_attribute_columns
 from dashboard.common.queues.visible_queue import VisibleQueue
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Setting, find_matching_policy, get_effective_settings
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.policies.policy import ARGUMENT, DEFAULT, Setting, find_matching_policy, get_effective_settings
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker

@@ -11,7 +11,7 @@ from brokers.findings.faults import LOSS_CODES
 from brokers.findings.health.outcomes import Outcomes, get_queue_outcomes
 from brokers.findings.health.queue_capacity import get_length_limit
 from brokers.findings.health.text.failures import describe_dead_letter_destination, format_names, format_period
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 from dashboard.common.metrics.cell_builders import build_count_cell
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import Cell, Cells

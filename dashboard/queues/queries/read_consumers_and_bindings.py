@@ -22,9 +22,9 @@ from brokers.findings.health.analysis import is_reported_as_stuck
 from brokers.findings.health.text.work import get_queue_work
 from brokers.metrics.lag.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.streams import StreamPublisher
-from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.streams import StreamPublisher
+from brokers.rabbitmq.management.structs import Binding, Consumer, Policy, Queue
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail

@@ -18,7 +18,7 @@ from brokers.core.text.wording import format_quantity
 from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.read import Series
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
 from dashboard.common.queues.state_names import STATE_BADGES, State
 from dashboard.common.queues.states import explain_consumer_state

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 import numpy as np
 
 from brokers.core import clock
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName

@@ -11,8 +11,8 @@ from django.db.models import Q, QuerySet
 
 from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.rabbitmq import policy
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies import policy
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.timeline.models import AffectedObject

@@ -15,8 +15,8 @@ from brokers.core import clock
 from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.hosting import describe_how_to_enable_plugins
-from brokers.rabbitmq.links import Link, LinkKind, LinkState, build_federation_links, build_shovel_links
-from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
+from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS, Management
+from brokers.rabbitmq.management.links import Link, LinkKind, LinkState, build_federation_links, build_shovel_links
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

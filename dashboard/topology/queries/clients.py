@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from brokers.access.usage.publishers import resolve_unknown_exchanges
 from brokers.core import clock
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.models import Broker
 from brokers.topology.clients import Client, fetch_clients
 from dashboard.common.on_demand import FIRST_PAINT_S, FetchResult, OnDemandReader, compute_cache_ttl_seconds

@@ -15,7 +15,7 @@ from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.metrics import Kind as Series
-from brokers.rabbitmq.routing import DEFAULT_EXCHANGE
+from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.graph import Kind, Node

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
-from brokers.rabbitmq.routing import to_amqp_exchange_name
+from brokers.rabbitmq.routing.simulation import to_amqp_exchange_name
 from brokers.topology.graph import Kind, format_binding_label
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import trace_message

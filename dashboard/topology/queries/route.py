@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from brokers.core.text.wording import join_names
-from brokers.rabbitmq.routing import Hop
+from brokers.rabbitmq.routing.simulation import Hop
 from brokers.topology.inflow import InboundRoute, QueueSources
 from brokers.topology.journey import DeadLetterStep, MessageTrace
 from brokers.topology.reading import Topology

@@ -7,9 +7,9 @@ from typing import Any
 
 from brokers.core.text import formats
 from brokers.core.text.wording import join_names
-from brokers.rabbitmq.dead_letter_routes import Reason
-from brokers.rabbitmq.header_bindings import get_arguments_to_match, must_match_all_headers
-from brokers.rabbitmq.routing import Destination
+from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.rabbitmq.routing.header_bindings import get_arguments_to_match, must_match_all_headers
+from brokers.rabbitmq.routing.simulation import Destination
 from brokers.topology.journey import DeadLetterStep, End
 
 _DEFAULT = "the default exchange"

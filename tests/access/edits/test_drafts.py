@@ -17,7 +17,7 @@ from brokers.access.plans.goal import compute_target_state
 from brokers.access.records import Key, RecordKind, UserWithLimits, VhostWithMetadata, build_records
 from brokers.access.state import AccessState
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.channels import ConnectionInfo
+from brokers.rabbitmq.management.channels import ConnectionInfo
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.details import QueueDetail
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

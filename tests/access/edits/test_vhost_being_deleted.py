@@ -5,7 +5,7 @@ import pytest
 from brokers.access.records import Key, RecordKind
 from brokers.access.state import fetch_records
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from tests.support.builders import make_broker
 from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path
 

@@ -27,7 +27,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, tasks
 from brokers.polling.models import PollState
-from brokers.rabbitmq import http
+from brokers.rabbitmq.http import client as http
 from brokers.registry import services
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, unquote
 
 import msgspec
 
-from brokers.rabbitmq.http import BrokerResponse
+from brokers.rabbitmq.http.client import BrokerResponse
 from tests.apps.scorecard.recorder import CERTIFICATE_CHECK
 from tests.apps.scorecard.recording import Recording
 

@@ -11,8 +11,8 @@ import zstandard
 
 from brokers.alerts.channels.checks import get_ca_certificate_error
 from brokers.core.text_encoding import MAX_DEPTH, FileError, decode_text, parse_json, read_json, split_lines
-from brokers.rabbitmq import tls
 from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.http import tls
 from tests.support.cases import all_cases
 from tests.support.certificates import make_certificate
 

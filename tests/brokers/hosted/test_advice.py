@@ -14,15 +14,15 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.capabilities import detect_capabilities
-from brokers.rabbitmq.connect_advice import add_permission_advice
-from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
-from brokers.rabbitmq.connect_prometheus import check_prometheus_endpoints, report_missing_prometheus_listener
-from brokers.rabbitmq.connect_verdicts import report_vhost_access
+from brokers.rabbitmq.connect.advice import add_permission_advice
+from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.prometheus_steps import check_prometheus_endpoints, report_missing_prometheus_listener
+from brokers.rabbitmq.connect.verdicts import report_vhost_access
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.hosting import describe_how_to_add_tag, detect_hosting_provider
-from brokers.rabbitmq.prometheus_verification import VerifiedEndpoints
-from brokers.rabbitmq.structs import Listener, Overview, Whoami
+from brokers.rabbitmq.management.structs import Listener, Overview, Whoami
+from brokers.rabbitmq.prometheus.verification import VerifiedEndpoints
 from brokers.registry.details import VhostDetail
 from dashboard.accounts.models import Role
 from tests.support.brokers import TestBroker

@@ -14,13 +14,13 @@ import pytest
 
 from brokers.rabbitmq.amqp.address import build_address_from_url
 from brokers.rabbitmq.amqp.sasl import choose_sasl_login
-from brokers.rabbitmq.deadline_sockets import resolve_host
+from brokers.rabbitmq.connect.handshake import perform_tls_handshake
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.handshake import perform_tls_handshake
-from brokers.rabbitmq.http import Client, get_token_cache
-from brokers.rabbitmq.oauth import OAuthClient, TokenError, request_token
-from brokers.rabbitmq.token_cache import Token, TokenCache
+from brokers.rabbitmq.http.client import Client, get_token_cache
+from brokers.rabbitmq.http.deadline_sockets import resolve_host
+from brokers.rabbitmq.http.oauth import OAuthClient, TokenError, request_token
+from brokers.rabbitmq.http.token_cache import Token, TokenCache
 from brokers.registry import services
 from brokers.registry.settings import BrokerInput, build_endpoint, load_broker_settings
 from dashboard.cluster.actions import broker_form as form

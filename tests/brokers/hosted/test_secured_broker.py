@@ -12,11 +12,11 @@ import pytest
 from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp10.session import Session
-from brokers.rabbitmq.connect_check import CheckStatus, ConnectionCheck, run_connection_test
+from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.http import get_bearer_token
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.oauth import get_token_expiry
+from brokers.rabbitmq.http.client import get_bearer_token
+from brokers.rabbitmq.http.oauth import get_token_expiry
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.services import BrokerInput, add_broker
 from dashboard.accounts.models import Role
 from dashboard.core.config.data_folder import BASE_DIR

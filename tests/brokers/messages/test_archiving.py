@@ -19,8 +19,8 @@ from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_headers, edit_properties, encode_properties
-from brokers.rabbitmq.deaths import find_message_origin
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.dead_letters.deaths import find_message_origin
+from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit

@@ -6,7 +6,7 @@ from hypothesis import given
 
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.raw_message import message_from_json
-from brokers.rabbitmq.deaths import Death, find_message_origin, get_delivery_count, parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import Death, find_message_origin, get_delivery_count, parse_deaths
 from brokers.rabbitmq.libraries import find_origin, read_message
 from tests.brokers.messages.strategies import fields, seeded
 from tests.support.cases import all_cases

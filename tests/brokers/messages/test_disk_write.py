@@ -3,7 +3,7 @@
 import pytest
 
 from brokers.messages.replay import disk_write
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 
 IDLE = Queue(type="classic", idle_since="earlier", messages_ready=1000)
 BUSY = Queue(type="classic")

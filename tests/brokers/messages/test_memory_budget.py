@@ -7,7 +7,7 @@ from brokers.messages.facts import QueueInfo
 from brokers.messages.memory_budget import MINIMUM, RESERVED_MS, MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.prefetch import PrefetchPlanner
-from brokers.rabbitmq.structs import Node, Queue
+from brokers.rabbitmq.management.structs import Node, Queue
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker
 

@@ -19,7 +19,7 @@ from brokers.rabbitmq.amqp.properties import (
     encode_properties,
 )
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json
-from brokers.rabbitmq.deaths import DEATH_HEADERS, find_message_origin, parse_deaths
+from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, find_message_origin, parse_deaths
 from tests.support.brokers import TestBroker
 from tests.support.peeks import build_amqp_address, string_field
 

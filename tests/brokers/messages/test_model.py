@@ -29,10 +29,10 @@ from brokers.messages.replay import (
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.spec import Target
-from brokers.rabbitmq import structs
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management import structs
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 from tests.support.archive import read_body

@@ -23,8 +23,8 @@ from brokers.messages.peek_planning import (
     compute_delivery_limit,
 )
 from brokers.messages.safety_net import build_temporary_policy
-from brokers.rabbitmq.policy import does_pattern_match_name
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.policy import does_pattern_match_name
 from tests.brokers.messages.strategies import seeded
 
 

@@ -22,7 +22,7 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.amqp.wire import FRAME_MAX
-from brokers.rabbitmq.deaths import find_message_origin
+from brokers.rabbitmq.dead_letters.deaths import find_message_origin
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit

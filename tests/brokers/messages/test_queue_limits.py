@@ -11,7 +11,7 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.queue_limits import describe_overflow, get_limits_that_drop_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from dashboard.accounts.audit import ActionRefusedError
 from tests.support.archive import put_back
 from tests.support.brokers import TestBroker

@@ -16,7 +16,7 @@ from brokers.messages.read_decision import plan_peek
 from brokers.messages.replay import arrivals
 from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.rabbitmq.structs import Node
+from brokers.rabbitmq.management.structs import Node
 from dashboard.accounts.models import Role
 from tests.brokers.messages.test_messages_command import run  # noqa: F401 - a fixture
 from tests.brokers.messages.test_replay_failures import running, wait_for_job

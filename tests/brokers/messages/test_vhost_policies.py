@@ -12,8 +12,8 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.structs import Policy, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.management.structs import Policy, Queue
+from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.registry.details import QueueDetail
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.brokers.messages.test_peeking import register_queue

@@ -12,8 +12,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
 from brokers.polling.responses import channels
 from brokers.polling.responses.channels import KEPT, Publishers, sum_prefetch_by_queue, summarize_publishers
-from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
-from brokers.rabbitmq.structs import Consumer, QueueRef
+from brokers.rabbitmq.management.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
+from brokers.rabbitmq.management.structs import Consumer, QueueRef
 from brokers.registry.slots import ObjectName
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot, register
 from tests.support.brokers import TestBroker

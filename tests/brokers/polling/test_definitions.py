@@ -12,7 +12,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, poll
 from brokers.polling.models import PollState
 from brokers.polling.responses import costs
-from brokers.rabbitmq.http import Limits
+from brokers.rabbitmq.http.client import Limits
 from brokers.registry import connections, services
 from brokers.registry.models import Broker, BrokerObject
 from tests.brokers.polling.conftest import Poll, get_gone_ms, load_detail, load_directory, load_latest_snapshot
@@ -229,7 +229,7 @@ def test_new_queue_missing_from_definitions_is_not_marked_deleted(
     slot = load_directory(watched).get_object_id(Kind.QUEUE, vhost, "orders")
     assert slot is not None
     assert load_latest_snapshot(watched).table(Kind.QUEUE).value(slot, "ready") == 0
-    from brokers.rabbitmq.management import Management  # noqa: PLC0415
+    from brokers.rabbitmq.management.client import Management  # noqa: PLC0415
 
     real = Management.list_queue_definitions
     monkeypatch.setattr(
@@ -248,7 +248,7 @@ def test_deleted_queue_is_dropped_even_if_metrics_remain(
     BrokerObject.objects.filter(name="orders", vhost=vhost).update(first_seen_ms=0)
     by_broker.clear_broker_caches()
     slot = load_directory(watched).get_object_id(Kind.QUEUE, vhost, "orders")
-    from brokers.rabbitmq.management import Management  # noqa: PLC0415
+    from brokers.rabbitmq.management.client import Management  # noqa: PLC0415
 
     real = Management.list_queue_definitions
     with monkeypatch.context() as patched:

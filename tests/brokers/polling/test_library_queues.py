@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.libraries import LibraryRecognizer
-from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.libraries.work_patterns import CELERY, SYMFONY, WorkPattern
-from brokers.rabbitmq.structs import ChannelDetails, Consumer, Queue, QueueRef
+from brokers.rabbitmq.management.channels import ChannelInfo
+from brokers.rabbitmq.management.structs import ChannelDetails, Consumer, Queue, QueueRef
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
 

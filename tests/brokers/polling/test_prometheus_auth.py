@@ -12,7 +12,7 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import poll
 from brokers.polling.models import PollState
-from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.registry import services
 from brokers.registry.models import Broker
 from dashboard.cluster.actions.connection_test import run_connection_test_with_deadline

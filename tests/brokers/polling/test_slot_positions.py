@@ -12,7 +12,7 @@ from brokers.polling.responses.types import Samples, Scrape
 from brokers.polling.snapshot.counter_source import CounterBaseline
 from brokers.polling.snapshot.labels import LabelCache
 from brokers.polling.snapshot.slot_positions import IdArrayCache, sum_by_object_id
-from brokers.rabbitmq.incremental_parser import IncrementalParser
+from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
 from tests.brokers.polling.test_snapshot_build import (
     CONSUMERS,
     DELIVERED,

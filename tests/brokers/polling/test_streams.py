@@ -10,8 +10,8 @@ import pytest
 
 from brokers.polling.models import PollState
 from brokers.polling.responses import streams
-from brokers.rabbitmq.decoding import decode_list
-from brokers.rabbitmq.streams import StreamConsumer
+from brokers.rabbitmq.management.decoding import decode_list
+from brokers.rabbitmq.management.streams import StreamConsumer
 from tests.brokers.polling.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker

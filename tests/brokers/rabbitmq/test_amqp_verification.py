@@ -17,15 +17,15 @@ import pytest
 from brokers.cluster.probe import flow
 from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
-from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.amqp import verification
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.amqp.connection import connect, open_unauthenticated_connection
 from brokers.rabbitmq.amqp.errors import UnverifiedBrokerError
 from brokers.rabbitmq.amqp10.session import Session
-from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
+from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import NotFoundError, UnreachableError
+from brokers.rabbitmq.http import deadline_sockets
 from dashboard.demo.local_rabbitmq import LocalRabbitMQ, is_broker_responding
 from tests.support.brokers import TestBroker
 from tests.support.local_cluster import LocalCluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.rabbitmq.deadline_sockets import is_cloud_metadata_address
+from brokers.rabbitmq.http.deadline_sockets import is_cloud_metadata_address
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from brokers.rabbitmq.capabilities import choose_prometheus_urls, detect_capabil
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.structs import Application, Listener, Node, Overview
+from brokers.rabbitmq.management.structs import Application, Listener, Node, Overview
 from tests.support.cases import all_cases
 
 REFUSED = UnreachableError(ErrorKind.REFUSED, "Nobody listens there.", "Look.")

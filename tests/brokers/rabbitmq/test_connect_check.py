@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from brokers.rabbitmq import connect_check
-from brokers.rabbitmq.connect_check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect import check
+from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import build_grant_command
 from tests.support import misbehaving as server
@@ -22,7 +22,7 @@ OVERVIEW = {"rabbitmq_version": "4.3.6", "management_version": "4.3.6", "node": 
 
 
 def steps(endpoint: Endpoint, **options: float) -> dict[str, ConnectionCheck]:
-    return {step.name: step for step in connect_check.run_connection_test(endpoint, **options)}
+    return {step.name: step for step in check.run_connection_test(endpoint, **options)}
 
 
 def build_fake_broker() -> tuple[Behaviour, Callable[[MisbehavingServer], None]]:
@@ -244,7 +244,7 @@ def test_warns_if_prometheus_belongs_to_another_broker() -> None:
 @pytest.mark.parametrize("silent", ["/api/whoami", "/api/vhosts", "/api/policies/%2F", "/api/overview", "/api/nodes"])
 @pytest.mark.parametrize("how", [server.never_respond, server.drip_body])
 def test_check_times_out_on_a_slow_server(monkeypatch: pytest.MonkeyPatch, silent: str, how: Behaviour) -> None:
-    monkeypatch.setattr(connect_check, "_CALL_S", 1.0)
+    monkeypatch.setattr(check, "_CALL_S", 1.0)
     well, listening = build_fake_broker()
 
     def behave(talk: server.ServerConnection, request: server.Request) -> None:
@@ -262,7 +262,7 @@ def test_check_times_out_on_a_slow_server(monkeypatch: pytest.MonkeyPatch, silen
 
 def test_remaining_steps_are_skipped_after_total_timeout(clock) -> None:
     with misbehaving_server(server.never_respond) as up:
-        run = connect_check.run_connection_test(Endpoint(up.url), total_s=1.5)
+        run = check.run_connection_test(Endpoint(up.url), total_s=1.5)
         first = next(run)
         clock.advance(1.5)
         rest = list(run)
@@ -272,7 +272,7 @@ def test_remaining_steps_are_skipped_after_total_timeout(clock) -> None:
 
 
 def test_warns_about_unencrypted_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("brokers.rabbitmq.connect_verdicts.is_loopback", lambda _: False)
+    monkeypatch.setattr("brokers.rabbitmq.connect.verdicts.is_loopback", lambda _: False)
     well, listening = build_fake_broker()
     found = run_check(well, listening)
     assert found["TLS"].verdict is CheckStatus.WARNING

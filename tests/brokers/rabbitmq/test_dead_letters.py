@@ -9,7 +9,7 @@ import pika
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.dead_letters import (
+from brokers.rabbitmq.dead_letters.queues import (
     NAMED,
     DeadLetterRoutes,
     DeadLetterSettings,
@@ -17,9 +17,9 @@ from brokers.rabbitmq.dead_letters import (
     get_dead_letter_settings,
     is_named_like_dead_letter_queue,
 )
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.routing_keys import StepBudget
-from brokers.rabbitmq.structs import Binding, Exchange
+from brokers.rabbitmq.management.structs import Binding, Exchange
+from brokers.rabbitmq.routing.keys import StepBudget
+from brokers.rabbitmq.routing.simulation import Router
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 

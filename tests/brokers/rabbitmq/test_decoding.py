@@ -8,8 +8,8 @@ import hypothesis
 import hypothesis.strategies as st
 import pytest
 
-from brokers.rabbitmq.decoding import MalformedError, decode_list, decode_object
-from brokers.rabbitmq.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost, Whoami
+from brokers.rabbitmq.management.decoding import MalformedError, decode_list, decode_object
+from brokers.rabbitmq.management.structs import Exchange, MessageStats, Node, Overview, Queue, Vhost, Whoami
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples
 

@@ -6,9 +6,9 @@ import hypothesis
 import hypothesis.strategies as st
 import pytest
 
+from brokers.rabbitmq.connect.typed_urls import complete_management_url
 from brokers.rabbitmq.endpoint import Endpoint, parse_http_url, split_url_list, strip_credentials
 from brokers.rabbitmq.errors import BadEndpointError
-from brokers.rabbitmq.typed_urls import complete_management_url
 from tests.support.cases import all_cases
 
 

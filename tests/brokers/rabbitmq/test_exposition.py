@@ -13,8 +13,8 @@ import pytest
 import requests
 from prometheus_client.parser import text_string_to_metric_families
 
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.exposition import ExpositionError, TruncatedExpositionError
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.exposition import ExpositionError, TruncatedExpositionError
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.exposition_runs import extract_metric_lines, find_byte_ranges_by_metric
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.exposition_runs import extract_metric_lines, find_byte_ranges_by_metric
 from tests.support.cases import all_cases
 
 NAMES = ("queue_messages", "queue_messages_ready", "queue", "up")

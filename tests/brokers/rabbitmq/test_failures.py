@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import (
     BrokerError,
@@ -23,8 +22,9 @@ from brokers.rabbitmq.errors import (
     UnauthorizedError,
     UnreachableError,
 )
-from brokers.rabbitmq.http import Client, Limits
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import deadline_sockets
+from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.management.client import Management
 from tests.support import misbehaving as server
 from tests.support.cases import all_cases
 from tests.support.misbehaving import Behaviour, misbehaving_server, route_by_path

@@ -9,8 +9,8 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Decimal, Field, Table, encode_table
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.structs import Binding, Exchange
+from brokers.rabbitmq.management.structs import Binding, Exchange
+from brokers.rabbitmq.routing.simulation import Router
 from tests.support.brokers import TestBroker
 from tests.support.peeks import build_amqp_address
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from brokers.rabbitmq.decoding import decode_list, decode_object
-from brokers.rabbitmq.structs import Exchange, Node, Overview, Queue
-from brokers.rabbitmq.unique_objects import deduplicate_objects
+from brokers.rabbitmq.management.decoding import decode_list, decode_object
+from brokers.rabbitmq.management.structs import Exchange, Node, Overview, Queue
+from brokers.rabbitmq.management.unique_objects import deduplicate_objects
 from tests.support.cases import all_cases
 
 RUNS = Queue(name="parcels", vhost="/", state="running", policy="", messages=9, messages_ready=6)

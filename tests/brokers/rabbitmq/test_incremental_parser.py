@@ -9,9 +9,9 @@ import hypothesis.strategies as st
 import numpy as np
 import pytest
 
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.exposition import Samples, TruncatedExpositionError
-from brokers.rabbitmq.incremental_parser import IncrementalParser, ParsersByUrl
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.exposition import Samples, TruncatedExpositionError
+from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser, ParsersByUrl
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples
 

@@ -10,12 +10,12 @@ import pika
 import pytest
 import requests
 
-from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, NotFoundError, NoVhostPermissionsError
-from brokers.rabbitmq.http import Client, Limits, RequestStats
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import Client, Limits, RequestStats
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Queue
 from tests.support.brokers import TestBroker
 from tests.support.own_broker import OwnBroker
 
@@ -152,7 +152,7 @@ def test_large_queue_list_is_fetched_in_pages(
     assert {one.name for one in whole} == wanted
     assert len(whole) == len(wanted)
     assert ["page=" in measure.what for measure in taken] == [False]
-    monkeypatch.setattr("brokers.rabbitmq.management.PAGE_SIZE", 150)
+    monkeypatch.setattr("brokers.rabbitmq.management.client.PAGE_SIZE", 150)
     narrow = Client(management.endpoint, Limits(max_bytes=taken.pop().bytes * 2 // 3))
     found = call(Management(management.endpoint, client=narrow, measured=taken.append), vhost)
     assert {one.name for one in found} == wanted

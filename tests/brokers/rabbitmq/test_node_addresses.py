@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.identity import Identity, can_be_same_cluster
+from brokers.rabbitmq.management.structs import Listener, Overview, WebContext
 from brokers.rabbitmq.node_addresses import get_management_urls
-from brokers.rabbitmq.structs import Listener, Overview, WebContext
 from tests.support.cases import all_cases
 
 

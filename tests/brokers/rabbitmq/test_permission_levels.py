@@ -20,12 +20,12 @@ from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.messages import archiving, peeking, queue_lock
 from brokers.messages.peek_planning import CrashProtection
-from brokers.rabbitmq import permission_levels
-from brokers.rabbitmq.connect_amqp_steps import run_amqp_checks
-from brokers.rabbitmq.connect_features import GrantedPermissions, check_available_features
-from brokers.rabbitmq.connect_verdicts import CheckStatus
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.permission_levels import FEATURES, LEVELS, PermissionLevel, get_required_level
+from brokers.rabbitmq.connect import permission_levels
+from brokers.rabbitmq.connect.amqp_steps import run_amqp_checks
+from brokers.rabbitmq.connect.features import GrantedPermissions, check_available_features
+from brokers.rabbitmq.connect.permission_levels import FEATURES, LEVELS, PermissionLevel, get_required_level
+from brokers.rabbitmq.connect.verdicts import CheckStatus
+from brokers.rabbitmq.management.client import Management
 from brokers.registry import services
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from brokers.registry.models import Broker

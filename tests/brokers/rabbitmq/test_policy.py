@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.rabbitmq.policy import (
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.policy import (
     Candidate,
     Setting,
     does_pattern_match_name,
@@ -17,7 +18,6 @@ from brokers.rabbitmq.policy import (
     get_effective_settings,
     merge_policy_definitions,
 )
-from brokers.rabbitmq.structs import Policy
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 

@@ -1,7 +1,7 @@
 """Tests for finding the limits that a policy change tightens."""
 
-from brokers.rabbitmq.policy_limits import PolicyEdit, find_limits_lowered_by_edits
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.limits import PolicyEdit, find_limits_lowered_by_edits
 from tests.support.cases import all_cases
 
 CLASSIC, QUORUM, STREAM = ({"name": "q", "type": kind, "arguments": {}} for kind in ("classic", "quorum", "stream"))

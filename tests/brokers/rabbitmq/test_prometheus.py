@@ -6,8 +6,8 @@ import pytest
 
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.http import Client, Limits, RequestStats
-from brokers.rabbitmq.prometheus import Identity, Prometheus, build_metrics_url, identify_nodes
+from brokers.rabbitmq.http.client import Client, Limits, RequestStats
+from brokers.rabbitmq.prometheus.client import Identity, Prometheus, build_metrics_url, identify_nodes
 from tests.support import misbehaving as server
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.amqp.json_fields import table_from_json
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.routing_keys import (
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy
+from brokers.rabbitmq.routing.keys import (
     ANY_KEY,
     BudgetSpentError,
     Key,
@@ -23,7 +23,7 @@ from brokers.rabbitmq.routing_keys import (
     build_literal_routing_key,
     parse_topic_binding_key,
 )
-from brokers.rabbitmq.structs import Binding, Exchange, Policy
+from brokers.rabbitmq.routing.simulation import Router
 from tests.support.brokers import TestBroker
 
 WORDS = st.sampled_from(["a", "b", "", "x y"])

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from brokers.rabbitmq import connect_check, tls
-from brokers.rabbitmq.connect_check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect import check
+from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BadEndpointError, BrokerError, ErrorKind
-from brokers.rabbitmq.http import Limits
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.http import tls
+from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.management.client import Management
 from tests.support import misbehaving as server
 from tests.support.cases import all_cases
 from tests.support.certificates import CertificatePair, make_certificate, make_server_context
@@ -40,7 +41,7 @@ def connect_to_tls_server(
                 management.whoami()
         except BrokerError as failed:
             error = failed
-        step = next(step for step in connect_check.run_connection_test(endpoint) if step.name == "TLS")
+        step = next(step for step in check.run_connection_test(endpoint) if step.name == "TLS")
     return error, step
 
 
@@ -161,7 +162,7 @@ def test_no_credentials_are_sent_to_an_untrusted_server(tmp_path: Path) -> None:
     stranger = make_certificate("rabbit", "127.0.0.1")
     with misbehaving_server(server.respond_with({"name": "watch"}), tls=make_server_context(tmp_path, stranger)) as up:
         endpoint = Endpoint(up.url, username="watch", password="kept-to-itself", ca_pem=AUTHORITY.cert_pem)
-        list(connect_check.run_connection_test(endpoint))
+        list(check.run_connection_test(endpoint))
         assert up.requests == []
 
 

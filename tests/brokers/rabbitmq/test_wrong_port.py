@@ -7,12 +7,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from brokers.rabbitmq import connect_check
-from brokers.rabbitmq.connect_check import CheckStatus, ConnectionCheck
+from brokers.rabbitmq.connect import check
+from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.wrong_port import diagnose_wrong_protocol
+from brokers.rabbitmq.http.wrong_port import diagnose_wrong_protocol
+from brokers.rabbitmq.management.client import Management
 from tests.support import misbehaving as server
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.gate
 
 
 def find_failed_step(url: str) -> ConnectionCheck:
-    steps = list(connect_check.run_connection_test(Endpoint(url, username="watch", password="kept-to-itself")))
+    steps = list(check.run_connection_test(Endpoint(url, username="watch", password="kept-to-itself")))
     return next(step for step in steps if step.verdict is CheckStatus.CRITICAL)
 
 
@@ -83,7 +83,7 @@ def like_a_proxy(*, decodes: bool) -> Behaviour:
 def test_detects_proxy_that_mishandles_encoded_slashes(decodes: bool, says: str) -> None:
     with misbehaving_server(like_a_proxy(decodes=decodes)) as up:
         endpoint = Endpoint(up.url, username="watch", password="kept-to-itself")
-        step = next(one for one in connect_check.run_connection_test(endpoint) if one.name == "Permissions")
+        step = next(one for one in check.run_connection_test(endpoint) if one.name == "Permissions")
         with Management(endpoint) as api, pytest.raises(BrokerError) as raised:
             api.fetch_queue("/", "parcels")
     for detail, remedy in ((step.detail, step.remedy), (raised.value.detail, raised.value.remedy)):

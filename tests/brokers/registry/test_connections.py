@@ -8,8 +8,8 @@ import pytest
 from brokers.rabbitmq.amqp.address import Address, list_listener_urls
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Listener, Overview
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Listener, Overview
 from brokers.registry import connections
 from brokers.registry.credentials import Secrets, encrypt_secrets
 from brokers.registry.models import Broker

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.libraries.generated_names import build_family_regex, get_family, vary_generated_name
-from brokers.rabbitmq.structs import Policy, Queue
+from brokers.rabbitmq.management.structs import Policy, Queue
 from tests.support.cases import all_cases
 
 UUID = "0b9f1c52-7a51-4c0e-9d0b-5e3f8a6c2d14"

@@ -10,8 +10,8 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import convert_definitions_to_object_details
+from brokers.rabbitmq.management.structs import Exchange
 from brokers.rabbitmq.operations.calls import OperationCalls
-from brokers.rabbitmq.structs import Exchange
 from brokers.registry.details import ExchangeDetail
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client

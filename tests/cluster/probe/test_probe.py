@@ -13,8 +13,8 @@ from brokers.cluster.probe.models import ProbePlan, ProbeRound
 from brokers.cluster.probe.services import ProbeSettings
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Node
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Node
 from brokers.registry import services as registry
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from brokers.registry.details import VhostDetail

@@ -14,7 +14,7 @@ from brokers.cluster.readiness.releases import (
     list_newer_release_series,
 )
 from brokers.cluster.readiness.steps import list_manual_checks, plan_upgrade_steps
-from brokers.rabbitmq.structs import Exchange, FeatureFlag, Node, Policy, Queue
+from brokers.rabbitmq.management.structs import Exchange, FeatureFlag, Node, Policy, Queue
 from dashboard.core.config.data_folder import BASE_DIR
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from brokers.cluster.readiness.inventory import Inventory, UncheckedItem
 from brokers.core.clock import DAY_MS
-from brokers.rabbitmq.structs import Exchange, FeatureFlag, Queue
+from brokers.rabbitmq.management.structs import Exchange, FeatureFlag, Queue
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.readiness import report
 from tests.shell.api.conftest import make_api_client

@@ -9,7 +9,7 @@ from brokers.cluster.readiness import changes
 from brokers.cluster.readiness.checks import find_affected_objects
 from brokers.cluster.readiness.inventory import read_inventory
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from tests.support.brokers import TestBroker
 from tests.support.own_broker import run_own_broker
 from tests.support.waiting import wait_until

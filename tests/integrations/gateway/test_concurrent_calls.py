@@ -5,7 +5,7 @@ from threading import Event
 
 import pytest
 
-from brokers.rabbitmq.http import BrokerResponse
+from brokers.rabbitmq.http.client import BrokerResponse
 from dashboard.integrations.gateway import concurrent_calls
 from dashboard.integrations.gateway.concurrent_calls import BusyError, RequestDeduplicator, limit_concurrency
 

@@ -7,7 +7,7 @@ from base64 import b64encode
 import pytest
 from django.test import RequestFactory
 
-from brokers.rabbitmq.http import BrokerResponse, Client
+from brokers.rabbitmq.http.client import BrokerResponse, Client
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Grant, Permission, Role
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement, find_route

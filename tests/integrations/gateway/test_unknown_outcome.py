@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
-from brokers.rabbitmq.http import BrokerResponse, Client
+from brokers.rabbitmq.http.client import BrokerResponse, Client
 from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_broker, make_user

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from brokers.findings.health.text import dead_letter_routes as descriptions
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
 
 TO_DLX = "they are routed to the exchange dlx (set by the policy p), which"

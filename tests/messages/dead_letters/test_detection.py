@@ -9,7 +9,7 @@ from brokers.messages.facts import fetch_queue_info
 from brokers.metrics.lag import state
 from brokers.metrics.lag.queue_trends import QueuePoll, QueueTrends
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letters import DeadLetterSettings, is_named_like_dead_letter_queue
+from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, is_named_like_dead_letter_queue
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.queues.state_names import State

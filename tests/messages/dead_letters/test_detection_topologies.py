@@ -8,8 +8,8 @@ import pika
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letters import DeadLetterSettings
-from brokers.rabbitmq.structs import Binding
+from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings
+from brokers.rabbitmq.management.structs import Binding
 from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import (
     BEHIND_RETRY,

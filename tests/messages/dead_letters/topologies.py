@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from brokers.rabbitmq.dead_letters import DeadLetterRoutes, DeadLetterSettings, find_dead_letter_routes
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.structs import Binding, Exchange
+from brokers.rabbitmq.dead_letters.queues import DeadLetterRoutes, DeadLetterSettings, find_dead_letter_routes
+from brokers.rabbitmq.management.structs import Binding, Exchange
+from brokers.rabbitmq.routing.simulation import Router
 
 
 def exchange(name: str, kind: str = "direct") -> Exchange:

@@ -7,7 +7,7 @@ import pytest
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec
 from brokers.messages.unacked import count_unacked_messages
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.messages.pages.test_queue_page import build_queue_url, client_of, make_user

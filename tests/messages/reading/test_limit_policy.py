@@ -7,7 +7,7 @@ import pytest
 from brokers.core import clock
 from brokers.messages.queue_lock import release_abandoned_locks
 from brokers.messages.read_decision import decide_read
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role

@@ -4,9 +4,9 @@ import pytest
 
 from brokers.messages.facts import QueueInfo, build_queue_properties
 from brokers.messages.limit_policy import plan_limit_policy
-from brokers.rabbitmq.policy import does_pattern_match_name
-from brokers.rabbitmq.structs import Policy, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.management.structs import Policy, Queue
+from brokers.rabbitmq.policies.policy import does_pattern_match_name
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 
 
 def plan(version="4.3.6", name="dead", arguments=None, policy=None, operator=None):

@@ -8,7 +8,7 @@ from brokers.messages.facts import QueueInfo, build_queue_properties
 from brokers.messages.peek_planning import build_peek_plan
 from brokers.messages.read_decision import ReadDecision
 from brokers.messages.scan_reach import predict_scan_reach
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from tests.support.builders import make_broker
 
 

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from brokers.messages.errors import TapError
 from brokers.messages.tap.bindings import MAX_COPIES, BindingCopy, SkipReason, select_bindings
 from brokers.messages.tap.queue import check_policies
-from brokers.rabbitmq.routing import Router
-from brokers.rabbitmq.structs import Binding, Exchange, Policy
-from brokers.rabbitmq.vhost_policies import VhostPolicies
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy
+from brokers.rabbitmq.policies.vhost import VhostPolicies
+from brokers.rabbitmq.routing.simulation import Router
 
 
 class Vhost:

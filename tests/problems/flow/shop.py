@@ -13,7 +13,7 @@ from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.problems.detection.detector import Context, Detector, Result
-from brokers.rabbitmq.structs import Binding, Exchange, Policy, Queue, Vhost
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue, Vhost
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.timeline.recorder import record_changes

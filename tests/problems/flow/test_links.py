@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.problems.detection.detectors.links import DETECTOR
-from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.links import FederationLinkInfo, ShovelInfo, ShovelParameter
 from tests.problems.flow.shop import Shop
 
 RUNNING = ShovelInfo(

@@ -12,9 +12,9 @@ from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.polling.models import BrokerEvent
 from brokers.problems.detection.detectors.stopped_traffic import DETECTOR
-from brokers.rabbitmq.cluster import AuthAttempts
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.cluster import AuthAttempts
+from brokers.rabbitmq.management.structs import Policy
 from brokers.timeline.annotations.models import Annotation
 from tests.problems.flow.shop import Shop
 from tests.support.detectors import store_findings

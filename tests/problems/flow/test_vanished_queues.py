@@ -9,7 +9,7 @@ from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import convert_definitions_to_object_details
 from brokers.problems.detection.clients.drop_causes import Routing, read_vanished_queues
 from brokers.problems.detection.detectors.links import DETECTOR
-from brokers.rabbitmq.structs import Binding, Queue
+from brokers.rabbitmq.management.structs import Binding, Queue
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject
 from tests.problems.flow.shop import Shop

@@ -12,9 +12,9 @@ from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detector import Context
 from brokers.problems.detection.detectors.limits import DETECTOR, inventory
-from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
-from brokers.rabbitmq.cluster import LimitsInfo
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.cluster import LimitsInfo
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from tests.support.builders import make_broker

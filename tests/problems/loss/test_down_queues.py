@@ -9,7 +9,7 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.problems.detection.detectors import unroutable
-from brokers.rabbitmq.structs import Binding, Exchange, Queue, Vhost
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue, Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes

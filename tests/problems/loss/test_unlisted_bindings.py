@@ -10,7 +10,7 @@ from brokers.metrics.lag.exits.readings import COUNTERS
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.problems.detection.detectors import unroutable
-from brokers.rabbitmq.structs import Vhost
+from brokers.rabbitmq.management.structs import Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.timeline.recorder import record_changes
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker

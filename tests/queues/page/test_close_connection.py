@@ -9,9 +9,9 @@ import pytest
 from django.test import Client
 from pika.exceptions import ConnectionClosedByBroker
 
-from brokers.rabbitmq.connection_close import close_connection
+from brokers.rabbitmq.connections.close import close_connection
 from brokers.rabbitmq.errors import ForbiddenError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from dashboard.accounts.grant_labels import describe_grant

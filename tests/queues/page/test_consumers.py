@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
-from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionInfo, Rate
-from brokers.rabbitmq.structs import ChannelDetails, Consumer
-from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
+from brokers.rabbitmq.connections.stuck_consumers import HeldMessages, is_consumer_stuck
+from brokers.rabbitmq.management.channels import ChannelInfo, ChannelStats, ConnectionInfo, Rate
+from brokers.rabbitmq.management.structs import ChannelDetails, Consumer
 from dashboard.queues.queries.consumer_rows import (
     add_channel_stats,
     add_connection_details,

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from brokers.findings.health.queue_capacity import find_reached_length_limit
 from brokers.findings.health.text.overflow import describe_full_queue, format_loss_rate
-from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.details import QueueDetail
 from dashboard.common.queues.definition import (
     build_definition_rows,

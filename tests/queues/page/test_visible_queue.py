@@ -9,7 +9,7 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.structs import Policy, Queue
+from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights

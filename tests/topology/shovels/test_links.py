@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.test import Client
 
-from brokers.rabbitmq.links import (
+from brokers.rabbitmq.management.links import (
     FederationLinkInfo,
     LinkState,
     ShovelInfo,

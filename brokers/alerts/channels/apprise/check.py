@@ -13,7 +13,7 @@ from brokers.alerts.channels.connection_check import get_proxy_advice
 from brokers.alerts.channels.outgoing import CONNECT_S
 from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
 from brokers.rabbitmq.errors import ErrorKind
-from brokers.rabbitmq.network_errors import translate_network_error
+from brokers.rabbitmq.http.network_errors import translate_network_error
 
 # For the Apprise URLs that have no host.
 ORIGINS = {

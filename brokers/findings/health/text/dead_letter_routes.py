@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list, join_as_english_list
-from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
 
 _REASONS = {

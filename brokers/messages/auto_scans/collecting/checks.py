@@ -19,8 +19,8 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.dead_letters import get_dead_letter_settings, is_named_like_dead_letter_queue
-from brokers.rabbitmq.derived_policy import is_delivery_limit_disabled
+from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings, is_named_like_dead_letter_queue
+from brokers.rabbitmq.policies.derived import is_delivery_limit_disabled
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, get_recent_topology

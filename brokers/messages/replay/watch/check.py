@@ -17,7 +17,7 @@ from brokers.messages.replay.watch.failures import FailureCounter, read_failure_
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.repeat_failures import SentMessages, record_removed_failures, update_failure_counts
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, QUIET_MS, STATS_LAG_MS, FailureQueue, QueueSample, Watch
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 
 # The interval between peeks at a failure queue starts here and doubles. A long queue adds 1 ms per message.
 _FIRST_PEEK_INTERVAL_MS = 1000

@@ -17,7 +17,7 @@ from brokers.messages.replay.watch.results import save_watch
 from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch, load_watch
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.deaths import SENT_BY
+from brokers.rabbitmq.dead_letters.deaths import SENT_BY
 from brokers.rabbitmq.libraries import may_drop_headers, read_message
 
 # If no message is collected for this long while some are waiting, the queue is treated like any other.

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter, DeadLetterSettings
+from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter, DeadLetterSettings
 from brokers.rabbitmq.libraries import find_retry_queues
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.rabbitmq.routing_keys import StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import StepBudget, build_literal_routing_key
 from brokers.topology.reading import Topology
 
 

@@ -25,7 +25,7 @@ from brokers.messages.replay.watch.protection import TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
-from brokers.rabbitmq.routing_keys import BudgetSpentError
+from brokers.rabbitmq.routing.keys import BudgetSpentError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 

@@ -15,7 +15,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 

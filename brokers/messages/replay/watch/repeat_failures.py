@@ -20,7 +20,7 @@ from brokers.messages.replay.watch.queues import REMOVED
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import FAILED_IN, SENT_BY
+from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, SENT_BY
 from brokers.rabbitmq.libraries import may_drop_headers, read_message
 from brokers.rabbitmq.libraries.failures import hash_body_id
 

@@ -17,7 +17,7 @@ from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
 from brokers.metrics.series.metrics import DISCARDED, Kind
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 # A consumer can finish this many messages without a trace, just before its queue or node stops.
 _IN_FLIGHT = 4

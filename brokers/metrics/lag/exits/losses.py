@@ -17,7 +17,7 @@ from brokers.metrics.lag.exits.routes import ExitRoutes
 from brokers.metrics.lag.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
 from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.series.metrics import DISCARDED, HAS_TAP_QUEUE
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 _MIN_READINGS = 5
 # The last readings are also judged alone, so that an earlier disturbance doesn't hide a loss.

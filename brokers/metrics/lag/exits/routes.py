@@ -11,9 +11,9 @@ from functools import lru_cache
 import msgspec
 
 from brokers.core.by_broker import BrokerCache
-from brokers.rabbitmq.dead_letter_problems import Code
+from brokers.rabbitmq.dead_letters.problems import Code
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary

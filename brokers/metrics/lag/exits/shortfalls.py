@@ -12,7 +12,7 @@ import numpy as np
 
 from brokers.metrics.lag.exits.ledger import Flags, Ledger
 from brokers.metrics.lag.statistics_interval import Floats
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Without a queue TTL, messages must leave in this many steps to show that they have their own TTL and weren't purged.
 _STEADY_STEPS = 4

@@ -20,10 +20,10 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.queues import select_lasting_queues
 from brokers.problems.detection.clients.reading import load_definitions, load_release
 from brokers.problems.detection.routes import Routes
-from brokers.rabbitmq.channels import get_average_rate
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.rabbitmq.libraries.generated_names import NameOrigin, find_name_origin
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.channels import get_average_rate
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject

@@ -20,8 +20,8 @@ from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.stored_capabilities import load_capabilities
-from brokers.rabbitmq import exposition
-from brokers.rabbitmq.prometheus import Prometheus
+from brokers.rabbitmq.prometheus import exposition
+from brokers.rabbitmq.prometheus.client import Prometheus
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 

@@ -13,7 +13,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.stored_capabilities import load_capabilities
 from brokers.problems.detection.detector import Result
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.timeline.models import Baseline

@@ -20,7 +20,7 @@ from brokers.problems.detection.advice_fixes import build_fix_links
 from brokers.problems.detection.advice_text import describe_advice
 from brokers.problems.detection.detector import Context, Detector, Result, Schedule
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.topology.advice import Advice, AdviceItem, get_topology_advice

@@ -15,11 +15,11 @@ from brokers.findings.finding import Finding
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.reading import clean_name, get_api
 from brokers.problems.detection.detector import Context, Detector, Result, Schedule
-from brokers.rabbitmq.cluster import CERTIFICATE_CHECK, HealthCheck
-from brokers.rabbitmq.deadline_sockets import resolve_host
+from brokers.rabbitmq.connect.handshake import Certificate, perform_tls_handshake
 from brokers.rabbitmq.endpoint import Endpoint
-from brokers.rabbitmq.handshake import Certificate, perform_tls_handshake
-from brokers.rabbitmq.network_errors import translate_network_error
+from brokers.rabbitmq.http.deadline_sockets import resolve_host
+from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.management.cluster import CERTIFICATE_CHECK, HealthCheck
 
 # Automatic renewals usually happen with 30 days or a third of the lifetime left, so the warning comes after both.
 _WARNING_MS: Final = 21 * DAY_MS

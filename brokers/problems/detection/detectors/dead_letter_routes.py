@@ -15,8 +15,8 @@ from brokers.findings.health.details import decode_object_detail
 from brokers.findings.health.text.failures import format_names
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detector import Context, Detector, Result
-from brokers.rabbitmq.dead_letter_routes import Reason
-from brokers.rabbitmq.dead_letters import get_dead_letter_settings
+from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.temporary_queues import is_known_as_temporary
 

@@ -32,7 +32,7 @@ from brokers.problems.detection.clients.reading import (
 from brokers.problems.detection.clients.requeues import METRICS, RETURNED_SHARE, Requeue, find_requeue
 from brokers.problems.detection.detector import Context, Detector, Result, Schedule
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject

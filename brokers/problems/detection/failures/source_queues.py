@@ -13,7 +13,7 @@ from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.routing_keys import BudgetSpentError
+from brokers.rabbitmq.routing.keys import BudgetSpentError
 from brokers.registry.models import BrokerObject
 
 logger = logging.getLogger(__name__)

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from brokers.core.text import formats
-from brokers.rabbitmq.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
 from brokers.rabbitmq.errors import ResponseError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.structs import FeatureFlag, Listener, Node
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
+from brokers.rabbitmq.management.structs import FeatureFlag, Listener, Node
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.models import Broker
 

@@ -15,7 +15,7 @@ from brokers.cluster.readiness.releases import Series
 from brokers.cluster.readiness.steps import ManualCheck, Step, list_manual_checks, plan_upgrade_steps
 from brokers.core.text.wording import join_as_english_list
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import ReadCache

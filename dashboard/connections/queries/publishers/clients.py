@@ -8,8 +8,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from brokers.access.usage.publishers import resolve_unknown_exchanges
-from brokers.rabbitmq.channels import ChannelInfo, get_current_rate
-from brokers.rabbitmq.publish_outcomes import are_confirms_delayed, compute_confirm_gap, infer_nacked_count
+from brokers.rabbitmq.connections.publish_outcomes import are_confirms_delayed, compute_confirm_gap, infer_nacked_count
+from brokers.rabbitmq.management.channels import ChannelInfo, get_current_rate
 from brokers.topology.clients import Client
 from dashboard.common.links.connections import build_client_url, build_connection_url
 from dashboard.common.metrics.facts import VisibleBrokerState

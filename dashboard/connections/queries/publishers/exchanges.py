@@ -15,7 +15,7 @@ from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_sn
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.drop_counts import count_drops, fetch_channel_counters
 from brokers.rabbitmq.errors import NotFoundError
-from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.management.client import Management
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds

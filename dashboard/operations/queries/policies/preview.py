@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from brokers.core.text.wording import format_truncated_list
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.policy_change import PolicyTransition, preview_policy_change
-from brokers.rabbitmq.structs import Policy
-from brokers.rabbitmq.vhost_policies import is_limit_policy
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.change import PolicyTransition, preview_policy_change
+from brokers.rabbitmq.policies.policy import find_matching_policy
+from brokers.rabbitmq.policies.vhost import is_limit_policy
 from dashboard.common.queues.definition import format_setting_value
 from dashboard.operations.queries.policies.reading import Policies
 from dashboard.operations.queries.policies.rows import format_target_counts

@@ -11,11 +11,11 @@ import msgspec
 
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.management import Management
-from brokers.rabbitmq.policy import find_matching_policy
-from brokers.rabbitmq.policy_change import PolicyTarget
-from brokers.rabbitmq.structs import Policy
-from brokers.rabbitmq.vhost_policies import is_temporary_policy
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.change import PolicyTarget
+from brokers.rabbitmq.policies.policy import find_matching_policy
+from brokers.rabbitmq.policies.vhost import is_temporary_policy
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail

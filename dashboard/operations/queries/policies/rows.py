@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.core.text import formats
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, find_objects_matched_by_policies
+from brokers.rabbitmq.policies.change import PolicyCoverage, PolicyTarget, find_objects_matched_by_policies
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.definition import format_arguments

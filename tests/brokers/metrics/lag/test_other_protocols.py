@@ -19,7 +19,7 @@ from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.protocols import count_non_amqp091_traffic, detect_amqp091_only_queues
 from brokers.polling.responses.types import Scrape
-from brokers.rabbitmq.structs import ChannelDetails, Consumer, QueueRef
+from brokers.rabbitmq.management.structs import ChannelDetails, Consumer, QueueRef
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectIndex, ObjectName
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

@@ -6,7 +6,7 @@ from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.brokers.rabbitmq.libraries.samples import Sample
 from tests.support.cases import all_cases
 from tests.support.topologies import build_topology

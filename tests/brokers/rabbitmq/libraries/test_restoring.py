@@ -14,7 +14,7 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.libraries import read_message, restore_message
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.management.structs import Queue
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.support.cases import all_cases
 from tests.support.topologies import build_topology

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from brokers.messages.replay.claims import Claims
 from brokers.messages.replay.sources import SourceFinder
-from brokers.rabbitmq.deaths import Origin
-from brokers.rabbitmq.structs import Binding, Exchange, Queue
+from brokers.rabbitmq.dead_letters.deaths import Origin
+from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.support.cases import all_cases
 from tests.support.topologies import build_topology
 

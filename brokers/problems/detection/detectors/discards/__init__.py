@@ -23,7 +23,7 @@ from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.problems.detection.detectors.discards import text
 from brokers.problems.detection.detectors.discards.episodes import BROKER, Episode, State
 from brokers.problems.detection.detectors.discards.follow_ups import list_follow_ups
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
 from brokers.timeline.models import AffectedObject

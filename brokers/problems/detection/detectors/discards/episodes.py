@@ -7,7 +7,7 @@ import numpy as np
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.metrics.lag.exits.losses import Loss
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Stands for a queue's ID if the queue is unknown.
 BROKER = -1

@@ -22,7 +22,7 @@ from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detectors.discards.episodes import BROKER, Episode
-from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.slots import KnownObject
 
 _UNIT = "messages lost per minute"

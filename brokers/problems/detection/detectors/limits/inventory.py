@@ -19,11 +19,11 @@ from brokers.polling.stored_capabilities import load_capabilities
 from brokers.problems.detection.clients.reading import clean_name, get_api, load_release
 from brokers.problems.detection.detector import Context
 from brokers.problems.detection.detectors.limits.state import Holder, LimitKey, Resource, Scope
-from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.rabbitmq.libraries.generated_names import get_family
+from brokers.rabbitmq.management.channels import ConnectionInfo
+from brokers.rabbitmq.management.structs import Consumer
 from brokers.rabbitmq.own_queues import is_own_queue
-from brokers.rabbitmq.structs import Consumer
 
 # A history is kept from this count.
 MIN_TRACKED: Final = 3

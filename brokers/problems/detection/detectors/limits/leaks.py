@@ -15,7 +15,7 @@ from brokers.problems.detection.detectors.limits.growth import Reading, add_read
 from brokers.problems.detection.detectors.limits.inventory import MIN_TRACKED, Inventory
 from brokers.problems.detection.detectors.limits.owners import find_owner
 from brokers.problems.detection.detectors.limits.state import Holder, Leak, Resource, State
-from brokers.rabbitmq.channels import ChannelInfo, get_average_rate
+from brokers.rabbitmq.management.channels import ChannelInfo, get_average_rate
 from brokers.registry.details import QueueDetail
 from brokers.registry.temporary_queues import is_temporary_queue
 

@@ -11,9 +11,9 @@ from brokers.problems.detection.clients.queues import find_queues_of_user, selec
 from brokers.problems.detection.clients.reading import clean_name
 from brokers.problems.detection.detectors.limits.inventory import Inventory, count_held
 from brokers.problems.detection.detectors.limits.state import Holder, LimitKey, Owner, Pressure, Resource, Scope
-from brokers.rabbitmq.channels import ConnectionInfo
 from brokers.rabbitmq.errors import NotFoundError, NoVhostPermissionsError
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
+from brokers.rabbitmq.management.channels import ConnectionInfo
 
 _MAX_QUEUES: Final = 100
 

@@ -17,10 +17,10 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detectors.limits.inventory import Inventory, count_held
 from brokers.problems.detection.detectors.limits.refusals import find_ceiling
 from brokers.problems.detection.detectors.limits.state import LimitKey, Resource, Scope, State, Usage
-from brokers.rabbitmq.clients import is_near_channel_limit
-from brokers.rabbitmq.cluster import LimitsInfo
+from brokers.rabbitmq.connections.clients import is_near_channel_limit
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, UnauthorizedError
-from brokers.rabbitmq.management import UNNAMEABLE
+from brokers.rabbitmq.management.client import UNNAMEABLE
+from brokers.rabbitmq.management.cluster import LimitsInfo
 
 _SETTINGS: Final = {f"max-{one}": one for one in (Resource.CONNECTIONS, Resource.CHANNELS, Resource.QUEUES)}
 _ACCESS_FRESH_MS: Final = 10 * MINUTE_MS

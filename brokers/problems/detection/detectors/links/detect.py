@@ -22,7 +22,7 @@ from brokers.problems.detection.detectors.links.fetch import LinkReader
 from brokers.problems.detection.detectors.links.history import Fault, LinkHistory
 from brokers.problems.detection.routes import Routes
 from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.links import Link, LinkKind, LinkState
+from brokers.rabbitmq.management.links import Link, LinkKind, LinkState
 
 # A link has no status for a moment while it restarts.
 _DELETED_MS: Final = 50_000

@@ -11,8 +11,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.reading import get_api, load_release
 from brokers.problems.detection.detector import Context
 from brokers.rabbitmq.errors import ResponseError
-from brokers.rabbitmq.links import Link, ShovelParameter, build_federation_links, build_shovel_links
-from brokers.rabbitmq.management import NO_SUCH_ADDRESS, Management
+from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS, Management
+from brokers.rabbitmq.management.links import Link, ShovelParameter, build_federation_links, build_shovel_links
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.details import NodeDetail
 

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from brokers.core.clock import MINUTE_MS
-from brokers.rabbitmq.links import Link, LinkState
+from brokers.rabbitmq.management.links import Link, LinkState
 
 # A link reconnects sooner after a restart at either end.
 _DOWN_MS: Final = 110_000

@@ -33,7 +33,7 @@ from brokers.problems.detection.detectors.stopped_traffic.runs import Runs
 from brokers.problems.detection.detectors.stopped_traffic.stop import LEAD_MS, Cause, Stop, VhostEvents
 from brokers.problems.detection.routes import Routes
 from brokers.rabbitmq.errors import BrokerError, ResponseError
-from brokers.rabbitmq.management import NO_SUCH_ADDRESS
+from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject

@@ -1,0 +1,1 @@
+"""The connection test, and the permission levels that it checks."""

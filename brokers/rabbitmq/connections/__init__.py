@@ -1,0 +1,1 @@
+"""The connections, publishers and consumers of a broker's clients."""

@@ -1,0 +1,324 @@
+"""A pooled HTTP client for brokers, with limits on duration, response size and redirects."""
+
+from __future__ import annotations
+
+import re
+import time
+import zlib
+from base64 import b64encode
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache, partial
+from io import BytesIO
+from urllib.parse import urljoin, urlsplit
+
+import requests
+from urllib3.exceptions import HTTPError
+from urllib3.response import BaseHTTPResponse
+
+from brokers.core.outbound_proxy.config import get_proxy_for
+from brokers.rabbitmq.endpoint import Endpoint, format_host_port
+from brokers.rabbitmq.errors import ErrorKind, ResponseError
+from brokers.rabbitmq.http.deadline_sockets import CALL
+from brokers.rabbitmq.http.network_errors import is_connection_reset, translate_network_error
+from brokers.rabbitmq.http.oauth import OAuthClient, request_token
+from brokers.rabbitmq.http.session import open_session
+from brokers.rabbitmq.http.token_cache import TokenCache
+
+_CHUNK = 1 << 18
+_REDIRECTS = {301, 302, 303, 307, 308}
+# RabbitMQ also returns 401 for a missing permission. These reasons mean that the sign-in itself failed.
+_SIGN_IN_FAILED = re.compile(rb"Not_Authorized|Login failed|^$")
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The timeouts (in seconds) and size limit of a request.
+
+    `max_bytes` applies to the body both before and after decompression.
+    """
+
+    connect: float = 3.0
+    read: float = 10.0
+    total: float = 20.0
+    max_bytes: int = 96 * 1024 * 1024
+
+
+_TOKEN_LIMITS = Limits(connect=3.0, read=5.0, total=6.0, max_bytes=1 << 20)
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerResponse:
+    """An HTTP response.
+
+    `seconds` is the time until the last byte was read. `wire_bytes` is the body's size before decompression.
+    """
+
+    status: int
+    body: bytes = field(repr=False)
+    content_type: str
+    seconds: float
+    wire_bytes: int
+    url: str
+    location: str = ""
+
+    @property
+    def body_size(self) -> int:
+        """The size of the decompressed body."""
+        return len(self.body)
+
+
+@dataclass(frozen=True, slots=True)
+class RequestStats:
+    """The path, duration and response size of one HTTP request.
+
+    `body_size` is the decompressed size, and `wire_bytes` is the size as transferred.
+    """
+
+    what: str
+    seconds: float
+    bytes: int
+    wire_bytes: int
+
+
+class Client:
+    """A thread-safe HTTP client for one broker, with connection pooling.
+
+    Pass `signed_in=False` to send requests without credentials, or a function that decides this for each URL.
+    """
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        limits: Limits | None = None,
+        *,
+        signed_in: bool | Callable[[str], bool] = True,
+        proxied: bool = False,
+    ) -> None:
+        self.endpoint = endpoint
+        self.limits = limits or Limits()
+        self._session = open_session(endpoint, proxied=proxied)
+        self._signed_in = signed_in
+        self._tokens = get_token_cache(endpoint.oauth_client) if signed_in and endpoint.oauth_client else None
+
+    def __repr__(self) -> str:
+        return f"Client({self.endpoint!r})"
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def sends_credentials_to(self, url: str) -> bool:
+        return self._signed_in(url) if callable(self._signed_in) else self._signed_in
+
+    def close(self) -> None:
+        """Close the pooled connections."""
+        self._session.close()
+
+    def get(
+        self, url: str, *, accept: str = "application/json", limits: Limits | None = None, packed: bool = True
+    ) -> BrokerResponse:
+        """Send a GET request and return the response, even if it has an error status.
+
+        Up to three same-origin redirects are followed. If the broker has closed the pooled connection, the request is
+        retried once. Raises BrokerError if no complete response arrives.
+
+        Pass `packed=False` to disable gzip, which uses more bandwidth but less CPU time on the broker.
+        """
+        return self.request("GET", url, accept=accept, limits=limits, packed=packed)
+
+    def request(
+        self,
+        method: str,
+        url: str,
+        *,
+        body: bytes | None = None,
+        accept: str = "application/json",
+        limits: Limits | None = None,
+        packed: bool = True,
+        headers: Mapping[str, str] | None = None,
+    ) -> BrokerResponse:
+        """Send an HTTP request, optionally with a JSON body and extra headers.
+
+        For methods other than GET, redirects aren't followed and the request isn't retried if the connection was
+        closed.
+        """
+        limits = limits or self.limits
+        sent = {"User-Agent": "Warren", "Accept": accept, "Accept-Encoding": "gzip" if packed else "identity"}
+        if body is not None:
+            sent["Content-Type"] = "application/json"
+        sent |= headers or {}
+        if not self.sends_credentials_to(url):
+            return self._send_following_redirects(method, url, body, sent, limits, "")
+        sent = _build_basic_auth_header(self.endpoint) | sent
+        token = self._tokens.get() if self._tokens else self.endpoint.token
+        answer = self._send_following_redirects(method, url, body, sent, limits, token)
+        if self._tokens and answer.status == 401 and _SIGN_IN_FAILED.search(answer.body):
+            # The provider may have a new signing key. The broker did not run the request, so it is safe to repeat.
+            replacement = self._tokens.replace_rejected_token(token)
+            if replacement != token:
+                return self._send_following_redirects(method, url, body, sent, limits, replacement)
+        return answer
+
+    def _send_following_redirects(
+        self, method: str, url: str, body: bytes | None, headers: dict[str, str], limits: Limits, token: str
+    ) -> BrokerResponse:
+        sent = headers | {"Authorization": f"Bearer {token}"} if token else headers
+        began = time.perf_counter()
+        CALL.begin(limits.read, limits.total)
+        for _ in range(4):
+            answer = _send_with_retry(
+                partial(self._send_once, method, url, body, sent, limits, began), method, url, began
+            )
+            if answer.status not in _REDIRECTS or not answer.location:
+                return answer
+            url = _resolve_same_origin_redirect(url, answer.location, answer.status)
+            if method != "GET":
+                break
+        raise ResponseError(
+            ErrorKind.REDIRECTED,
+            f"{format_host_port(url)} redirects too many times.",
+            "Enter the URL at which you open the RabbitMQ management UI.",
+        )
+
+    def _send_once(
+        self, method: str, url: str, body: bytes | None, headers: dict[str, str], limits: Limits, began: float
+    ) -> BrokerResponse:
+        response = self._session.request(
+            method,
+            url,
+            data=body,
+            headers=headers,
+            timeout=(limits.connect, limits.read),
+            allow_redirects=False,
+            stream=True,
+        )
+        raw: BaseHTTPResponse = response.raw
+        try:
+            content, wire_bytes = _read_body(raw, url, limits.max_bytes)
+            raw.release_conn()
+        except BaseException:
+            # The rest of the body is unread, so the connection can't be reused.
+            raw.close()
+            raise
+        return BrokerResponse(
+            status=response.status_code,
+            body=content,
+            content_type=response.headers.get("Content-Type", ""),
+            seconds=time.perf_counter() - began,
+            wire_bytes=wire_bytes,
+            url=url,
+            location=response.headers.get("Location", ""),
+        )
+
+
+def _send_with_retry(send: Callable[[], BrokerResponse], method: str, url: str, began: float) -> BrokerResponse:
+    """Send a request, retrying a GET once if the broker had closed the pooled connection. Raises BrokerError."""
+    try:
+        return send()
+    except (requests.RequestException, HTTPError, OSError) as error:
+        if method != "GET" or CALL.connected or not is_connection_reset(error):
+            raise translate_network_error(error, url, time.perf_counter() - began) from error
+    try:
+        return send()
+    except (requests.RequestException, HTTPError, OSError) as error:
+        raise translate_network_error(error, url, time.perf_counter() - began) from error
+
+
+def _read_body(raw: BaseHTTPResponse, url: str, max_bytes: int) -> tuple[bytes, int]:
+    """Read a response body, and return the decompressed content and the number of bytes transferred.
+
+    Raises BrokerError if the body is too large or truncated. Network errors are left for the caller to handle.
+    """
+    announced = _parse_content_length(raw.headers.get("Content-Length", ""))
+    if announced > max_bytes:
+        raise _build_size_limit_error(url, max_bytes, f"announced {announced:,} bytes")
+    coding = raw.headers.get("Content-Encoding", "").strip().lower()
+    unpack = zlib.decompressobj(31) if coding in {"gzip", "x-gzip"} else None
+    # BytesIO returns its buffer without copying it. Joining chunks would double the memory for a large response.
+    content = BytesIO()
+    wire_bytes = size = 0
+    for chunk in raw.stream(_CHUNK, decode_content=False):
+        wire_bytes += len(chunk)
+        if unpack is not None:
+            try:
+                chunk = unpack.decompress(chunk, max_bytes + 1 - size)  # noqa: PLW2901
+            except zlib.error:
+                raise _build_incomplete_response_error(url, "the gzip data is corrupt") from None
+        size += len(chunk)
+        if size > max_bytes or wire_bytes > max_bytes:
+            raise _build_size_limit_error(url, max_bytes, "sent too much data")
+        content.write(chunk)
+        CALL.get_remaining_seconds()
+    if unpack is not None and wire_bytes and not unpack.eof:
+        raise _build_incomplete_response_error(url, "the gzip data is truncated")
+    return content.getvalue(), wire_bytes
+
+
+def _parse_content_length(text: str) -> int:
+    """Parse a Content-Length header, or return 0 if it is invalid. Only the first 18 digits are read."""
+    return int(text[:18]) if text.isascii() and text.isdecimal() else 0
+
+
+def _build_size_limit_error(url: str, max_bytes: int, how: str) -> ResponseError:
+    return ResponseError(
+        ErrorKind.TOO_LARGE,
+        f"{format_host_port(url)} {how}. The limit is {max_bytes:,} bytes.",
+        "Check that the URL points to RabbitMQ, and check any proxy in between.",
+    )
+
+
+def _build_incomplete_response_error(url: str, why: str) -> ResponseError:
+    return ResponseError(
+        ErrorKind.TRUNCATED,
+        f"The response from {format_host_port(url)} is incomplete: {why}.",
+        "Check whether a proxy is truncating responses or the node is restarting.",
+    )
+
+
+def _resolve_same_origin_redirect(url: str, location: str, status: int) -> str:
+    old, destination = urlsplit(url), "another URL"
+    try:
+        target = urljoin(url, location)
+        new = urlsplit(target)
+        if (old.scheme, old.hostname, old.port) == (new.scheme, new.hostname, new.port):
+            return target
+        if new.hostname:
+            destination = f"{new.scheme}://{format_host_port(target)}"
+    except ValueError:
+        pass  # an invalid URL is never the same origin
+    raise ResponseError(
+        ErrorKind.REDIRECTED,
+        f"{format_host_port(url)} redirects to {destination} (HTTP {status}). Warren does not send credentials there.",
+        f"If {destination} is the broker, enter that URL instead.",
+        status=status,
+    )
+
+
+def get_bearer_token(endpoint: Endpoint) -> str:
+    """Return the endpoint's current bearer token, or "" if it uses a password. Raises TokenError."""
+    client = endpoint.oauth_client
+    return get_token_cache(client).get() if client else endpoint.token
+
+
+@lru_cache(maxsize=256)
+def get_token_cache(client: OAuthClient) -> TokenCache:
+    """Return the process-wide token cache for these OAuth 2 credentials."""
+
+    def send_token_request(headers: Mapping[str, str], form: bytes) -> tuple[int, bytes]:
+        parts = urlsplit(client.url)
+        endpoint = Endpoint(f"{parts.scheme}://{parts.netloc}", ca_pem=client.ca_pem)
+        with Client(endpoint, _TOKEN_LIMITS, proxied=get_proxy_for(client.url) is not None) as provider:
+            answer = provider.request("POST", client.url, body=form, headers=headers)
+        return answer.status, answer.body
+
+    return TokenCache(partial(request_token, client, send_token_request))
+
+
+def _build_basic_auth_header(endpoint: Endpoint) -> dict[str, str]:
+    if endpoint.username or endpoint.password:
+        pair = f"{endpoint.username}:{endpoint.password}".encode()
+        return {"Authorization": f"Basic {b64encode(pair).decode()}"}
+    return {}

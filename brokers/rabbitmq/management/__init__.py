@@ -1,0 +1,1 @@
+"""Reads the management API into typed structs."""

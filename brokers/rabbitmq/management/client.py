@@ -1,0 +1,542 @@
+"""A read-only client for RabbitMQ's management API."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import count
+from typing import TypeVar
+from urllib.parse import quote, urlencode
+
+from brokers.core import clock
+from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.errors import ErrorKind, NotFoundError, NoVhostPermissionsError, ResponseError
+from brokers.rabbitmq.hosting import describe_how_to_grant_vhost_access
+from brokers.rabbitmq.http import response_errors
+from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits, RequestStats
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, LimitsInfo, NodeDetail
+from brokers.rabbitmq.management.decoding import MalformedError, decode_list, decode_object
+from brokers.rabbitmq.management.links import FederationLinkInfo, ShovelInfo, ShovelParameter
+from brokers.rabbitmq.management.streams import StreamConsumer, StreamPublisher
+from brokers.rabbitmq.management.structs import (
+    AUTO_SCAN_TAG,
+    ApiStruct,
+    Binding,
+    Consumer,
+    Exchange,
+    FeatureFlag,
+    Node,
+    Overview,
+    Page,
+    Policy,
+    Queue,
+    Vhost,
+    Whoami,
+)
+from brokers.rabbitmq.management.unique_objects import deduplicate_objects
+from brokers.rabbitmq.own_queues import is_tap_object
+
+S = TypeVar("S", bound=ApiStruct)
+
+# The broker's maximum page size (see rabbit_mgmt_util in RabbitMQ's source).
+PAGE_SIZE = 500
+# Statuses of transient failures, and the delay before a retry.
+_MOMENTARY = frozenset({500, 502, 503})
+_PAUSE_S = 0.3
+# Up to 4.0, an unknown path returns 406 if the request accepts only JSON.
+NO_SUCH_ADDRESS = frozenset({404, 406})
+# Names that can't be used as a path segment.
+UNNAMEABLE = frozenset({".", ".."})
+# The queue columns that a poll needs. Selecting columns shrinks the response but doesn't reduce the broker's work.
+QUEUE_COLUMNS = (
+    "name,vhost,type,state,node,leader,members,online,durable,auto_delete,exclusive,arguments,policy,operator_policy,"
+    "effective_policy_definition,messages,messages_ready,messages_unacknowledged,consumers,delivery_limit,"
+    "message_stats.publish,message_stats.deliver_get,message_stats.ack,message_stats.redeliver,"
+    "message_stats.deliver,message_stats.deliver_no_ack,message_stats.get,message_stats.get_no_ack"
+)
+_CONSUMER_COLUMNS = (
+    "queue,consumer_tag,prefetch_count,ack_required,active,activity_status,consumer_timeout,"
+    "channel_details.name,channel_details.connection_name,channel_details.user,channel_details.peer_host"
+)
+_CHANNEL_COLUMNS = (
+    "name,number,vhost,user,confirm,transactional,messages_unconfirmed,prefetch_count,consumer_count,"
+    "connection_details.name,message_stats.publish,message_stats.publish_details.rate,message_stats.confirm,"
+    "message_stats.return_unroutable,message_stats.drop_unroutable,messages_unacknowledged,global_prefetch_count,"
+    "message_stats.ack,message_stats.ack_details.rate,message_stats.get,message_stats.get_no_ack,message_stats.get_empty"
+)
+
+_CLIENT_COLUMNS = (
+    "name,user_provided_name,vhost,user,node,state,protocol,ssl,ssl_protocol,peer_host,peer_port,connected_at,"
+    "channels,channel_max"
+)
+_CLIENT_CHANNEL_COLUMNS = (
+    "connection_details.name,prefetch_count,consumer_count,messages_unacknowledged,"
+    "number,confirm,transactional,messages_unconfirmed,"
+    "message_stats.deliver_get_details.rate,"
+) + ",".join(
+    f"message_stats.{name},message_stats.{name}_details.rate"
+    for name in ("publish", "confirm", "return_unroutable", "drop_unroutable")
+)
+
+
+class Management:
+    """A thread-safe client for one broker's management API.
+
+    Every method can raise BrokerError. Methods that return lists include only the objects that the user is allowed to
+    see. They omit the objects of Warren's live taps, unless the request names one.
+
+    To track the load on the broker, pass a `measured` callback, which is called with each request's duration and size.
+    """
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        limits: Limits | None = None,
+        *,
+        client: Client | None = None,
+        measured: Callable[[RequestStats], None] | None = None,
+    ) -> None:
+        self.endpoint = endpoint
+        self.client = client or Client(endpoint, limits)
+        self._measured = measured
+
+    def __repr__(self) -> str:
+        return f"Management({self.endpoint!r})"
+
+    def __enter__(self) -> Management:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the pooled connections."""
+        self.client.close()
+
+    # --- cluster
+
+    def whoami(self) -> Whoami:
+        """Return the signed-in user. Requires the management tag."""
+        return self._fetch_object(["whoami"], Whoami, root=True)
+
+    def fetch_overview(self) -> Overview:
+        """Return the broker's version, listeners and totals.
+
+        Listeners are included only if the user has the monitoring tag.
+        """
+        return self._fetch_object(["overview"], Overview, root=True)
+
+    def list_nodes(self) -> list[Node]:
+        """Return the cluster's nodes, including stopped ones. Requires the monitoring tag."""
+        return deduplicate_objects(self._fetch_list(["nodes"], Node, tag="monitoring"))
+
+    def list_feature_flags(self) -> list[FeatureFlag]:
+        """Return the feature flags. Requires the monitoring tag, or the administrator tag on 3.10."""
+        return self._fetch_list(["feature-flags"], FeatureFlag, tag="monitoring")
+
+    def list_deprecated_features_in_use(self) -> list[DeprecatedFeature] | None:
+        """Return the deprecated features that are in use, or None before RabbitMQ 3.13."""
+        try:
+            return self._fetch_list(["deprecated-features", "used"], DeprecatedFeature, tag="administrator")
+        except ResponseError as error:
+            if error.status not in NO_SUCH_ADDRESS:
+                raise
+        return None
+
+    def fetch_node(self, name: str) -> NodeDetail:
+        """Return a node's details, including its memory breakdown.
+
+        This is expensive, because the node has to scan all of its Erlang processes.
+        """
+        return self._fetch_object(["nodes", name], NodeDetail, {"memory": "true"})
+
+    def list_auth_attempts(self, node: str) -> list[AuthAttempts]:
+        """Return a node's authentication attempts for each protocol."""
+        return self._fetch_list(["auth", "attempts", node], AuthAttempts, tag="monitoring")
+
+    def run_health_check(self, address: str) -> HealthCheck | None:
+        """Run a health check on whichever node handles the request.
+
+        Return None if the node's RabbitMQ version doesn't support the check.
+        """
+        answer = self.get(["health", "checks", *address.split("/")])
+        if answer.status in NO_SUCH_ADDRESS:
+            return None
+        if answer.status not in {200, 503}:
+            raise response_errors.build_status_error(answer, self.endpoint, missing_tag="monitoring")
+        with response_errors.translate_decode_errors(answer, self.endpoint):
+            return decode_object(answer.body, HealthCheck)
+
+    def list_vhosts(self) -> list[Vhost]:
+        """Return the vhosts. A user without the monitoring tag only sees vhosts in which they have permissions."""
+        # A vhost that is being deleted is listed without its name.
+        return deduplicate_objects([vhost for vhost in self._fetch_list(["vhosts"], Vhost) if vhost.name])
+
+    def list_vhost_limits(self) -> list[LimitsInfo]:
+        return self._fetch_list(["vhost-limits"], LimitsInfo)
+
+    def list_user_limits(self, user: str | None = None) -> list[LimitsInfo]:
+        """Return the limits of one user, or of all. For all, RabbitMQ 4.3 requires the administrator tag.
+
+        Raises NotFoundError for a user who isn't in the internal database.
+        """
+        return self._fetch_list(["user-limits", *([user] if user else [])], LimitsInfo, tag="administrator")
+
+    # --- definitions
+
+    def list_exchanges(self, vhost: str | None = None) -> list[Exchange]:
+        """Return the exchanges and their statistics, for one vhost or for all accessible vhosts."""
+        exchanges = self._fetch_list(["exchanges", *_get_vhost_segments(vhost)], Exchange, vhost=vhost)
+        return deduplicate_objects([exchange for exchange in exchanges if not is_tap_object(exchange.name)])
+
+    def list_bindings(self, vhost: str | None = None) -> list[Binding]:
+        """Return the bindings, including those of the default exchange."""
+        return _omit_tap_bindings(self._fetch_list(["bindings", *_get_vhost_segments(vhost)], Binding, vhost=vhost))
+
+    def list_exchange_bindings(self, vhost: str, name: str) -> list[Binding]:
+        """Return the bindings from an exchange to queues and other exchanges."""
+        bindings = self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
+        return _omit_tap_bindings(bindings)
+
+    def list_bindings_to_exchange(self, vhost: str, name: str) -> list[Binding]:
+        return self._fetch_list(["exchanges", vhost, name, "bindings", "destination"], Binding, vhost=vhost)
+
+    def list_policies(self, vhost: str | None = None) -> list[Policy]:
+        return self._fetch_list(["policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)
+
+    def list_operator_policies(self, vhost: str | None = None) -> list[Policy]:
+        return self._fetch_list(["operator-policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)
+
+    # --- queues
+
+    def list_queues(self, vhost: str | None = None, *, columns: str | None = QUEUE_COLUMNS) -> list[Queue]:
+        """Return the queues with their statistics. This request is expensive for the broker.
+
+        Pass `columns=None` to get all fields.
+
+        The queues are fetched in one request if possible, because pagination costs the broker more CPU time. See "Cost
+        to the broker" in benchmarks/README.md.
+        """
+        return self._fetch_queue_list(vhost, {"columns": columns} if columns else {})
+
+    def list_queue_definitions(self, vhost: str | None = None) -> list[Queue]:
+        """Return the queues without their statistics. This request is cheap for the broker.
+
+        Message counts aren't requested either, because on RabbitMQ 3.10 the `enable_queue_totals` option doubles the
+        cost and removes some fields from the response.
+
+        The queues are fetched in one request if possible, because the broker scans all queues for every page.
+        """
+        return self._fetch_queue_list(vhost, {"disable_stats": "true"})
+
+    def fetch_queue(self, vhost: str, name: str) -> Queue:
+        """Return a queue's full details, including its consumers. Raises NotFoundError."""
+        return self._fetch_object(["queues", vhost, name], Queue, vhost=vhost, what=f"queue {name!r}")
+
+    def list_queue_bindings(self, vhost: str, name: str) -> list[Binding]:
+        return self._fetch_list(["queues", vhost, name, "bindings"], Binding, vhost=vhost)
+
+    def list_consumers_with_prefetch(self) -> list[Consumer]:
+        """Return the consumers of all vhosts except automatic scans, with prefetch counts and channel details."""
+        consumers = self._fetch_list(["consumers"], Consumer, {"columns": _CONSUMER_COLUMNS})
+        return [consumer for consumer in consumers if consumer.consumer_tag != AUTO_SCAN_TAG]
+
+    def list_consumers_with_connections(self) -> list[Consumer]:
+        """Return the consumers in all vhosts, fetching only the queue, connection name and user of each."""
+        columns = "queue,channel_details.connection_name,channel_details.user"
+        return self._fetch_list(["consumers"], Consumer, {"columns": columns})
+
+    def list_channels(self) -> list[ChannelInfo]:
+        """Return the channels with their publish statistics.
+
+        The monitoring tag is required to see other users' channels.
+        """
+        return self._fetch_list(["channels"], ChannelInfo, {"columns": _CHANNEL_COLUMNS})
+
+    def list_channel_activity(self, vhost: str) -> list[ChannelInfo]:
+        """Return a vhost's channels with their average message rates over the last 45 seconds."""
+        counters = ("publish", "deliver_get", "drop_unroutable", "return_unroutable")
+        stats = ",".join(f"message_stats.{name},message_stats.{name}_details.avg_rate" for name in counters)
+        columns = f"user,consumer_count,connection_details.name,{stats}"
+        query = {"columns": columns, "msg_rates_age": "45", "msg_rates_incr": "5"}
+        return self._fetch_list(["vhosts", vhost, "channels"], ChannelInfo, query, vhost=vhost)
+
+    def fetch_channel(self, name: str) -> ChannelInfo:
+        """Return a channel, including its average message rates over the last minute. Raises NotFoundError.
+
+        `name` is RabbitMQ's channel name, such as `10.0.0.5:51234 -> 10.0.0.1:5672 (1)`.
+        """
+        over = {"msg_rates_age": "60", "msg_rates_incr": "5"}
+        return self._fetch_object(["channels", name], ChannelInfo, over, what=f"channel {name!r}")
+
+    def list_connections(self) -> list[ConnectionInfo]:
+        """Return the client connections. The monitoring tag is required to see other users' connections."""
+        return self._fetch_list(["connections"], ConnectionInfo, {"columns": _CLIENT_COLUMNS})
+
+    def list_connections_with_properties(self) -> list[ConnectionInfo]:
+        """Return all connections, with only their names, start times and client properties."""
+        return self._fetch_list(
+            ["connections"], ConnectionInfo, {"columns": "name,user_provided_name,client_properties,connected_at"}
+        )
+
+    def list_connection_summaries(self) -> list[ConnectionInfo]:
+        """Return all connections with only their user, client, host, state and start time."""
+        columns = (
+            "name,vhost,user,state,protocol,peer_host,connected_at,user_provided_name,"
+            "client_properties.connection_name,client_properties.product,client_properties.client_api"
+        )
+        return self._fetch_list(["connections"], ConnectionInfo, {"columns": columns})
+
+    def list_user_connections(self, user: str) -> list[ConnectionInfo]:
+        """Return the names and vhosts of a user's connections, including those that the statistics don't list yet."""
+        try:
+            return self._fetch_list(["connections", "username", user], ConnectionInfo, tag="administrator")
+        except NotFoundError:
+            return []
+
+    def list_client_channels(self) -> list[ChannelInfo]:
+        """Return all channels with their prefetch counts, unacked messages, and publish and delivery rates."""
+        return self._fetch_list(["channels"], ChannelInfo, {"columns": _CLIENT_CHANNEL_COLUMNS})
+
+    def fetch_connection(self, name: str) -> ConnectionInfo:
+        """Return the connection with the given name. Raises NotFoundError.
+
+        A name looks like `10.0.0.5:51234 -> 10.0.0.1:5672`.
+        """
+        return self._fetch_object(["connections", name], ConnectionInfo, what=f"connection {name!r}")
+
+    def list_stream_consumers(self) -> list[StreamConsumer]:
+        """Return all consumers that use the stream protocol.
+
+        Raises ResponseError if the rabbitmq_stream_management plugin is not enabled.
+        """
+        return self._fetch_list(["stream", "consumers"], StreamConsumer)
+
+    def list_stream_publishers(self, vhost: str, name: str) -> list[StreamPublisher]:
+        """Return the publishers that write to a stream over the stream protocol.
+
+        Requires the rabbitmq_stream_management plugin.
+        """
+        return self._fetch_list(["stream", "publishers", vhost, name], StreamPublisher)
+
+    def list_shovels(self) -> list[ShovelInfo]:
+        """Return the running and failed shovels.
+
+        Raises NotFoundError if the rabbitmq_shovel_management plugin is not enabled.
+        """
+        return self._fetch_list(["shovels"], ShovelInfo, tag="monitoring")
+
+    def list_declared_shovels(self) -> list[ShovelParameter]:
+        """Return the declared shovels, including their URIs. Requires the policymaker tag."""
+        return self._fetch_list(["parameters", "shovel"], ShovelParameter, tag="policymaker")
+
+    def list_federation_links(self) -> list[FederationLinkInfo]:
+        """Return the federation links.
+
+        Raises NotFoundError if the rabbitmq_federation_management plugin is not enabled.
+        """
+        return self._fetch_list(["federation-links"], FederationLinkInfo, tag="monitoring")
+
+    def fetch_exchange(self, vhost: str, name: str) -> Exchange:
+        """Return an exchange with its statistics. Use "" for the default exchange. Raises NotFoundError."""
+        # The API calls the default exchange amq.default, as permissions do.
+        segments = ["exchanges", vhost, name or "amq.default"]
+        return self._fetch_object(segments, Exchange, vhost=vhost, what=f"exchange {name!r}")
+
+    # --- permissions
+
+    def can_access_vhost(self, vhost: str) -> bool:
+        """Return whether the user can access a vhost, either through permissions or as an administrator."""
+        try:
+            self.list_policies(vhost)
+        except NoVhostPermissionsError:
+            return False
+        return True
+
+    def raise_if_proxy_mishandles_slashes(self, answer: BrokerResponse) -> None:
+        """Raise ResponseError if a request failed because a proxy decodes or rejects %2F in URLs.
+
+        To detect decoding, this sends a request for `/api%2Fwhoami`, a path that only works if a proxy turns the %2F
+        into a slash.
+        """
+        if answer.status not in {400, 403, 404}:
+            return
+        if self.client.get(f"{self.endpoint.management_url}/api%2Fwhoami").status == 200:
+            raise response_errors.build_encoded_slash_error(self.endpoint)
+        if answer.status == 404 and answer.body.lstrip()[:1] == b"<":
+            raise response_errors.build_encoded_slash_error(self.endpoint, refused=True)
+
+    # --- requests
+
+    def get(
+        self,
+        segments: Iterable[str],
+        query: dict[str, str] | None = None,
+        limits: Limits | None = None,
+        *,
+        packed: bool = True,
+    ) -> BrokerResponse:
+        """Send a GET request for a path under `/api/`, and return the response even if it has an error status.
+
+        The request is retried once after HTTP 500, 502 or 503, which can occur briefly while a node restarts or a vhost
+        is deleted. Health checks are the exception, because they use 503 to report a failed check.
+
+        Pass `packed=False` to disable gzip. Raises ResponseError if a path segment is "." or "..".
+        """
+        segments = list(segments)
+        validate_path_segments(segments, self.endpoint)
+        url = build_api_url(self.endpoint, segments, query)
+        answer = self._fetch_and_record_request_stats(url, limits, packed=packed)
+        if answer.status in _MOMENTARY and segments[0] != "health":
+            clock.sleep(_PAUSE_S)
+            answer = self._fetch_and_record_request_stats(url, limits, packed=packed)
+        return answer
+
+    def _fetch_and_record_request_stats(
+        self, url: str, limits: Limits | None, *, packed: bool = True
+    ) -> BrokerResponse:
+        answer = self.client.get(url, limits=limits, packed=packed)
+        if self._measured is not None:
+            path = url.removeprefix(self.endpoint.management_url)
+            self._measured(RequestStats(path, answer.seconds, answer.body_size, answer.wire_bytes))
+        return answer
+
+    def _fetch_or_raise(
+        self,
+        segments: list[str],
+        query: dict[str, str] | None = None,
+        *,
+        vhost: str | None = None,
+        tag: str = "management",
+        root: bool = False,
+        what: str = "",
+    ) -> BrokerResponse:
+        answer = self.get(segments, query)
+        if answer.status == 200:
+            return answer
+        if "/" in "".join(segments):
+            self.raise_if_proxy_mishandles_slashes(answer)
+        if answer.status in {401, 404} and vhost is not None and not root:
+            raise self._diagnose_vhost_error(answer, vhost, what)
+        raise response_errors.build_status_error(answer, self.endpoint, missing_tag=tag, root=root)
+
+    def _diagnose_vhost_error(self, answer: BrokerResponse, vhost: str, what: str) -> ResponseError:
+        """Find the cause of a 401 or 404 response, and return the matching error.
+
+        The cause can be invalid credentials, a missing object or vhost, or a lack of permissions in the vhost.
+        """
+        whoami = self.get(["whoami"])
+        if whoami.status != 200:
+            return response_errors.build_status_error(whoami, self.endpoint, missing_tag="management", root=True)
+        if what:
+            inside = self.get(["policies", vhost])
+            if inside.status == 200:
+                return response_errors.build_missing_object_error(what, vhost, self.endpoint)
+        vhosts = {entry.name for entry in self.list_vhosts()}
+        if vhost not in vhosts:
+            return response_errors.build_missing_object_error(f"vhost {vhost!r}", None, self.endpoint)
+        try:
+            user = decode_object(whoami.body, Whoami).name
+        except MalformedError as error:
+            return response_errors.build_malformed_response_error(whoami, error, self.endpoint)
+        remedy = describe_how_to_grant_vhost_access(self.endpoint, user, vhost)
+        return NoVhostPermissionsError(vhost, user, self.endpoint.address, status=answer.status, remedy=remedy)
+
+    def _fetch_object(
+        self,
+        segments: list[str],
+        shape: type[S],
+        query: dict[str, str] | None = None,
+        *,
+        vhost: str | None = None,
+        root: bool = False,
+        what: str = "",
+    ) -> S:
+        answer = self._fetch_or_raise(segments, query, vhost=vhost, root=root, what=what)
+        with response_errors.translate_decode_errors(answer, self.endpoint):
+            return decode_object(answer.body, shape)
+
+    def _fetch_list(
+        self,
+        segments: list[str],
+        shape: type[S],
+        query: dict[str, str] | None = None,
+        *,
+        vhost: str | None = None,
+        tag: str = "management",
+    ) -> list[S]:
+        answer = self._fetch_or_raise(segments, query, vhost=vhost, tag=tag)
+        with response_errors.translate_decode_errors(answer, self.endpoint):
+            return decode_list(answer.body, shape)
+
+    def _fetch_queue_list(self, vhost: str | None, query: dict[str, str]) -> list[Queue]:
+        """Fetch the queues in one request, falling back to pagination if the response is too large."""
+        segments = ["queues", *_get_vhost_segments(vhost)]
+        try:
+            queues = self._fetch_list(segments, Queue, query, vhost=vhost)
+        except ResponseError as error:
+            if error.kind is not ErrorKind.TOO_LARGE:
+                raise
+            queues = list(self._iter_paginated_queues(segments, query, vhost))
+        return deduplicate_objects([queue for queue in queues if not is_tap_object(queue.name)])
+
+    def _iter_paginated_queues(self, segments: list[str], query: dict[str, str], vhost: str | None) -> Iterator[Queue]:
+        """Yield the queues from all pages. Pages can shift between requests, so a queue may appear twice."""
+        for page in count(1):
+            try:
+                answer = self._fetch_or_raise(
+                    segments, {"page": str(page), "page_size": str(PAGE_SIZE), **query}, vhost=vhost
+                )
+            except ResponseError as error:
+                if error.kind is ErrorKind.PAGE_OUT_OF_RANGE:
+                    return  # the list is empty or has shrunk
+                raise
+            with response_errors.translate_decode_errors(answer, self.endpoint):
+                queues, pages = _decode_queue_page(answer.body)
+            yield from queues
+            if page >= pages:
+                return
+
+
+def build_api_url(endpoint: Endpoint, segments: Iterable[str], query: Mapping[str, str] | None = None) -> str:
+    """Return the URL for a path under `/api/`, with each segment fully percent-encoded."""
+    url = f"{endpoint.management_url}/api/{'/'.join(map(quote_path_segment, segments))}"
+    return f"{url}?{urlencode(query)}" if query else url
+
+
+def validate_path_segments(segments: Iterable[str], endpoint: Endpoint) -> None:
+    """Raise ResponseError if a URL path segment is "." or "..".
+
+    RabbitMQ resolves these segments as relative paths even if they are percent-encoded, so the request would reach the
+    wrong resource.
+    """
+    for name in segments:
+        if name in UNNAMEABLE:
+            raise response_errors.build_name_unusable_in_url_error(name, endpoint)
+
+
+def quote_path_segment(name: str) -> str:
+    """Percent-encode every reserved character in a name, for use as one path segment."""
+    return quote(name, safe="")
+
+
+def _omit_tap_bindings(bindings: list[Binding]) -> list[Binding]:
+    return [binding for binding in bindings if not is_tap_object(binding.destination)]
+
+
+def _get_vhost_segments(vhost: str | None) -> list[str]:
+    return [] if vhost is None else [vhost]
+
+
+def _decode_queue_page(body: bytes) -> tuple[list[Queue], int]:
+    """Decode one page of queues, and return the queues and the total number of pages.
+
+    If the server ignores pagination and returns a plain list, the number of pages is 1.
+    """
+    if body.lstrip()[:1] == b"[":
+        return decode_list(body, Queue), 1
+    head = decode_object(body, Page)
+    return decode_list(head.items, Queue), head.page_count
+
+
+__all__ = ["UNNAMEABLE", "Management", "RequestStats", "build_api_url", "quote_path_segment", "validate_path_segments"]

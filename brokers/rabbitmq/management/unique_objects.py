@@ -1,0 +1,36 @@
+"""Removes duplicates from management API lists.
+
+Duplicates occur during a network partition: a node on the minority side can list an unreachable object twice, with one
+of the entries marked as down.
+"""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from brokers.rabbitmq.management.structs import Exchange, Node, Queue, Vhost
+
+S = TypeVar("S", Exchange, Node, Queue, Vhost)
+
+
+def deduplicate_objects(entries: list[S]) -> list[S]:
+    """Return the entries with only one entry for each combination of vhost and name.
+
+    Among duplicates, the most complete entry is kept. If they are equally complete, the last one is kept.
+    """
+    names = [(getattr(entry, "vhost", ""), entry.name) for entry in entries]
+    if len(set(names)) == len(names):
+        return entries
+    by_name: dict[tuple[str, str], S] = {}
+    for name, entry in zip(names, entries, strict=True):
+        best = by_name.get(name)
+        if best is None or _compute_completeness_score(entry) >= _compute_completeness_score(best):
+            by_name[name] = entry
+    return list(by_name.values())
+
+
+def _compute_completeness_score(entry: Exchange | Node | Queue | Vhost) -> tuple[int, bool]:
+    filled = sum(value is not None for value in msgspec.structs.astuple(entry))
+    return filled, getattr(entry, "state", None) != "down"

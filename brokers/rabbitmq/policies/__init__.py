@@ -1,0 +1,1 @@
+"""Which policy applies to a queue, and what a policy change would do."""

@@ -1,0 +1,1 @@
+"""Reads and parses a node's Prometheus endpoint."""

@@ -1,0 +1,1 @@
+"""Predicts where RabbitMQ routes a message."""
