@@ -68,7 +68,7 @@ test-bytecode:
 	@[ -d tests/accounts/__pycache__ ] || $(BIN)/python -m pytest --collect-only --quiet >/dev/null 2>&1 || true
 
 test-database:
-	@$(BIN)/python -c 'from tests.support.dashboard_server import migrate_once; migrate_once()'
+	@$(BIN)/python -c 'from tests.support.warren.dashboard_server import migrate_once; migrate_once()'
 
 # Listing the stages installs no system packages.
 STAGE_NEEDS := setup $(if $(filter --list,$(STAGES)),,gate-needs)
@@ -99,7 +99,7 @@ lint-types:
 
 lint-markup:
 	@$(BIN)/djlint --quiet --lint templates
-	@$(BIN)/python -m tests.support.markup_lines
+	@$(BIN)/python -m tests.support.guards.markup_lines
 
 lint-style:
 	@$(BIN)/ruff check .

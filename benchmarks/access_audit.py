@@ -16,7 +16,7 @@ from urllib.parse import quote
 from django.core.management import call_command
 
 from benchmarks.apart import set_up_django, working_folder
-from tests.support.large_definitions import generate_definitions
+from tests.support.simulated.large_definitions import generate_definitions
 
 PAGES = {
     "matrix": "",
@@ -52,7 +52,7 @@ def _measure_audit(told: dict[str, Any], erlang: str) -> None:
     from dashboard.access.queries.user_or_vhost import build_vhost_permission_table
     from dashboard.accounts.rights import Role
     from tests.support.builders import make_broker, make_user
-    from tests.support.played_cluster import simulated_cluster
+    from tests.support.simulated.cluster import simulated_cluster
 
     with simulated_cluster() as cluster:
         cluster.refuses["/api/definitions"] = (200, told)

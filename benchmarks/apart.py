@@ -10,7 +10,7 @@ from pathlib import Path
 
 import django
 
-from tests.support.brokers import RUN_DIR, stop_session_brokers
+from tests.support.rabbitmq.brokers import RUN_DIR, stop_session_brokers
 
 
 @contextmanager

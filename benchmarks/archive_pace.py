@@ -39,8 +39,8 @@ def run(options: argparse.Namespace) -> list[Result]:
     results = []
     with working_folder("warren-archive-pace-") as folder:
         set_up_django(folder, "ERROR")
-        from tests.support.brokers import list_broker_versions
-        from tests.support.own_broker import run_own_broker
+        from tests.support.rabbitmq.brokers import list_broker_versions
+        from tests.support.rabbitmq.own_broker import run_own_broker
 
         checkouts = list_checkouts(options.against, folder)
         with run_own_broker(list_broker_versions()[-1], folder / "node") as broker:
@@ -58,9 +58,9 @@ def run(options: argparse.Namespace) -> list[Result]:
 
 
 def _measure(broker: Any, folder: Path, label: str, root: Path, size: int) -> _Times:
-    from tests.support.dashboard_server import start_dashboard
-    from tests.support.messages import Shop
-    from tests.support.scans import fill_with_failures, publish_failures
+    from tests.support.messages.dead_letters import Shop
+    from tests.support.messages.scans import fill_with_failures, publish_failures
+    from tests.support.warren.dashboard_server import start_dashboard
 
     vhost = broker.make_vhost()
     (folder / vhost).mkdir()
@@ -85,8 +85,8 @@ def _measure(broker: Any, folder: Path, label: str, root: Path, size: int) -> _T
 
 class _User:
     def __init__(self, server: Any, vhost: str) -> None:
-        from tests.support.dashboard_server import sign_in
         from tests.support.waiting import wait_until
+        from tests.support.warren.dashboard_server import sign_in
 
         self._server = server
         self._api = server.api(server.token())

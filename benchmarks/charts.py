@@ -18,7 +18,7 @@ import plotly
 from playwright.sync_api import CDPSession, Page, sync_playwright
 
 from benchmarks.results import Result
-from tests.support.browser import find_chromium
+from tests.support.warren.browser import find_chromium
 
 SERIES, POINTS, TIMES = 10, 600, 30
 _ROOT = Path(__file__).resolve().parents[1]

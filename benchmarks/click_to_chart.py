@@ -21,8 +21,8 @@ from playwright.sync_api import Browser, Page, StorageState, sync_playwright
 from benchmarks.baseline import add_against_argument
 from benchmarks.results import Result
 from benchmarks.side_by_side import run_side_by_side
-from tests.support.browser import launch_chromium
-from tests.support.dashboard_server import ADMIN
+from tests.support.warren.browser import launch_chromium
+from tests.support.warren.dashboard_server import ADMIN
 
 FIRST_PAUSE_S = 5
 PAUSE_S = 0.8

@@ -13,7 +13,7 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 PERSISTENT = b"\x10\x00\x02"
 WORK, DEAD = b"work", b"dead"

@@ -20,7 +20,7 @@ from django.core.management import call_command
 
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.results import Result
-from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
+from tests.support.rabbitmq.brokers import TestBroker, get_test_broker, list_broker_versions
 
 _TIMEOUT_S = 1800
 
@@ -65,7 +65,7 @@ def _generate_definitions(objects: int) -> dict[str, Any]:
 
 
 def _measure_imports(broker: TestBroker, path: Path, objects: int, rounds: int) -> list[Result]:
-    from tests.support.messages import register_test_broker
+    from tests.support.messages.dead_letters import register_test_broker
 
     name = register_test_broker(broker).name
 

@@ -20,7 +20,7 @@ import requests
 
 from benchmarks.baseline import add_against_argument
 from benchmarks.side_by_side import run_side_by_side
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 PAUSE_S = 12
 _LINK = re.compile(r'<a\s[^>]*?href="([^"#]+)')

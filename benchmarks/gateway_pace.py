@@ -11,9 +11,9 @@ import requests
 
 from benchmarks.apart import working_folder
 from benchmarks.results import Result
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import start_dashboard
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.warren.dashboard_server import start_dashboard
 
 _NAME = "gateway-pace"
 _ROUNDS = 5

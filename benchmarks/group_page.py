@@ -16,7 +16,7 @@ from django.conf import settings
 from django.core.management import call_command
 
 from benchmarks.apart import set_up_django, working_folder
-from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
+from tests.support.rabbitmq.brokers import TestBroker, get_test_broker, list_broker_versions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,8 +48,8 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
     from dashboard.messages.queries.selected import get_scan_messages_url
     from tests.messages.pages.conftest import register_queue
     from tests.support.builders import make_user
-    from tests.support.messages import Shop, register_test_broker
-    from tests.support.scans import fill_with_failures, scan_queue
+    from tests.support.messages.dead_letters import Shop, register_test_broker
+    from tests.support.messages.scans import fill_with_failures, scan_queue
 
     shop, broker = Shop(test_broker, vhost), register_test_broker(test_broker)
     count = fill_with_failures(shop, messages)

@@ -13,7 +13,7 @@ from django.db.models import Sum
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.synthetic import SyntheticQueues, generate_snapshots
 from brokers.metrics.series.codec import Snapshot
-from tests.support.simulated_snapshots import SnapshotSimulator
+from tests.support.simulated.snapshots import SnapshotSimulator
 
 # Poll intervals by kind of traffic. 10% of the queues are active in sparse traffic, and 30% in mixed traffic.
 POLL_MS = {"sparse": 10_000, "mixed": 5_000}

@@ -43,12 +43,12 @@ def run(options: argparse.Namespace) -> list[Result]:
 
 
 def _measure(folder: Path, count: int, headroom_mb: int) -> dict[str, float]:
-    from tests.support.broker_memory import NodeMemory
-    from tests.support.brokers import list_broker_versions
-    from tests.support.dashboard_server import start_dashboard
-    from tests.support.messages import Shop
-    from tests.support.own_broker import run_own_broker
-    from tests.support.scans import fill_with_failures, generate_spring_failures, publish_failures
+    from tests.support.messages.dead_letters import Shop
+    from tests.support.messages.scans import fill_with_failures, generate_spring_failures, publish_failures
+    from tests.support.rabbitmq.broker_memory import NodeMemory
+    from tests.support.rabbitmq.brokers import list_broker_versions
+    from tests.support.rabbitmq.own_broker import run_own_broker
+    from tests.support.warren.dashboard_server import start_dashboard
 
     (folder / "data").mkdir(parents=True)
     with run_own_broker(list_broker_versions()[-1], folder / "node") as broker, ExitStack() as stack:
@@ -77,7 +77,7 @@ def _measure(folder: Path, count: int, headroom_mb: int) -> dict[str, float]:
 
 class _User:
     def __init__(self, server: Any, vhost: str) -> None:
-        from tests.support.dashboard_server import sign_in
+        from tests.support.warren.dashboard_server import sign_in
 
         self.seconds: dict[str, float] = {}
         self._server, self._vhost = server, vhost

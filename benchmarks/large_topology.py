@@ -13,10 +13,10 @@ import time
 from playwright.sync_api import Page, sync_playwright
 
 from benchmarks.apart import working_folder
-from tests.support import brokers
-from tests.support.browser import find_chromium, sign_in_page
-from tests.support.dashboard_server import start_dashboard
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq import brokers
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.warren.browser import find_chromium, sign_in_page
+from tests.support.warren.dashboard_server import start_dashboard
 
 QUEUES, BINDINGS, EXCHANGES = 5_000, 12_000, 25
 # Long enough for Warren's cached topology to expire.

@@ -24,11 +24,11 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.endpoint import Endpoint
-from tests.support.brokers import TestBroker
-from tests.support.browser import find_chromium, sign_in_page
-from tests.support.dashboard_server import start_dashboard
-from tests.support.own_broker import run_production_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import run_production_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import find_chromium, sign_in_page
+from tests.support.warren.dashboard_server import start_dashboard
 
 _BODY = b'{"order": %d, "email": "ada@example.com", "note": "' + b"lorem " * 75 + b'"}'
 _CONFIRM_WINDOW = 2000

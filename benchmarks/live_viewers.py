@@ -37,7 +37,7 @@ from benchmarks.load import fetch_queue_names
 from benchmarks.side_by_side import run_side_by_side
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
 from dashboard.core.config.open_files import raise_open_file_limit
-from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.warren.dashboard_server import DashboardServer, sign_in, start_dashboard
 
 _VIEWERS = {"real": 200, "simulated": 1_000}
 _SORTS = ("name", "-ready", "-unacked", "-total", "consumers", "-publish", "-deliver", "-ack", "vhost", "state")

@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pika
 from pika.exceptions import AMQPError
 
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 VHOSTS = 10
 

@@ -16,7 +16,7 @@ from benchmarks.probe_broker import temporary_vhost
 from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.cluster.probe.load.tally import ClientCounters, compute_histogram_buckets
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 QUEUE = "plain"
 

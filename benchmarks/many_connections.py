@@ -14,8 +14,8 @@ import pika
 
 from benchmarks import cpu
 from benchmarks.apart import set_up_django, working_folder
-from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
-from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.rabbitmq.brokers import TestBroker, get_test_broker, list_broker_versions
+from tests.support.warren.dashboard_server import DashboardServer, sign_in, start_dashboard
 
 _CHANNELS, _CLIENTS, _READINGS, _BUDGET_PERCENT = 4, 250, 3, 2
 

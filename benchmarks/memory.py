@@ -16,7 +16,7 @@ from benchmarks import cpu
 from benchmarks.baseline import add_against_argument
 from benchmarks.results import Result
 from benchmarks.side_by_side import run_side_by_side
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 _SAMPLES, _PAUSE_S = 15, 4
 

@@ -21,8 +21,8 @@ import requests
 from benchmarks.baseline import add_against_argument
 from benchmarks.results import Result
 from benchmarks.side_by_side import measure_polling, run_side_by_side
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 POLLS = 8
 

@@ -24,10 +24,10 @@ from benchmarks.request_cost import RequestMeter
 from benchmarks.side_by_side import LOCAL_WEBHOOKS, lift_budgets, measure_polls
 from benchmarks.simulated_brokers import wait_for_brokers
 from tests.alerts.receivers import http_receiver
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import start_dashboard
-from tests.support.own_broker import OwnBroker
-from tests.support.port_forward import PortForward
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.servers.port_forward import PortForward
+from tests.support.warren.dashboard_server import start_dashboard
 
 _PLUGINS = ("rabbitmq_federation_management", "rabbitmq_shovel_management")
 

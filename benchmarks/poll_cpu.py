@@ -25,7 +25,7 @@ from benchmarks.baseline import (
 )
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
-from tests.support.played_cluster import SimulatedCluster, SimulatedNode
+from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
 
 _BUSY_SHARES = (0.01, 0.1, 0.5)
 

@@ -30,9 +30,9 @@ from benchmarks.load import Traffic, fetch_queue_names, many_queues
 from benchmarks.polling_calls import CallRecorder, measure_call_costs, read_poll_stats
 from benchmarks.prometheus import Prometheus, build_scrape_config, find_prometheus_binaries
 from benchmarks.results import Result, format_results
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, start_dashboard
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 # The requests that the official UI's queue page sends every 5 s (observed in Chromium on 3.10.8 and 4.3.6), with the
 # default sort and sorted by backlog.

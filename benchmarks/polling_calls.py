@@ -17,7 +17,7 @@ from urllib.parse import urljoin
 import requests
 
 from benchmarks import cpu
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 # Repeat each request up to `_CALLS` times within `_SECONDS`, and at least `_LEAST` times.
 _CALLS = 20

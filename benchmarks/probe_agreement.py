@@ -22,7 +22,7 @@ from benchmarks.probe_broker import temporary_vhost
 from brokers.cluster.probe import flow
 from brokers.cluster.probe.step_statistics import compute_percentile
 from brokers.rabbitmq.amqp.address import Address
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 class Times(NamedTuple):

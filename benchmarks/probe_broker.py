@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from benchmarks.apart import working_folder
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.endpoint import Endpoint
-from tests.support.brokers import TestBroker, get_test_broker, list_broker_versions
+from tests.support.rabbitmq.brokers import TestBroker, get_test_broker, list_broker_versions
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from typing import Any
 
 import requests
 
-from tests.support.dashboard_server import free_port
+from tests.support.warren.dashboard_server import free_port
 
 
 @dataclass(frozen=True)

@@ -35,8 +35,8 @@ from benchmarks.baseline import (
     call_in_checkout,
     list_checkouts,
 )
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 _SIZE = 512
 

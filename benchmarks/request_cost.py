@@ -18,7 +18,7 @@ import requests
 from benchmarks import cpu
 from benchmarks.apart import working_folder
 from benchmarks.load import many_queues
-from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
+from tests.support.rabbitmq.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
 
 _PAGE_SIZE = 500
 _TOTALS = "/api/queues?disable_stats=true&enable_queue_totals=true"

@@ -24,7 +24,7 @@ from benchmarks.baseline import ROOT, call_in_checkout
 from benchmarks.history_ingest import POLL_MS, measure_ingest
 from benchmarks.results import Result
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
-from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.warren.dashboard_server import DashboardServer, sign_in, start_dashboard
 
 _QUEUES_PER_BROKER, _REQUESTS = 200, 10
 _QUEUE = urlencode(dict(zip(("vhost", "name"), get_queue_identity(0), strict=True)))

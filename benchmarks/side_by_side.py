@@ -14,9 +14,9 @@ from benchmarks.baseline import list_checkouts
 from benchmarks.load import Traffic, declare_queues, fetch_queue_names, fill_queues
 from benchmarks.polling_calls import read_poll_stats
 from benchmarks.simulated_brokers import wait_for_brokers
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, start_dashboard
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 LOCAL_WEBHOOKS = {"WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tests.support.dashboard_server import DashboardServer
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.warren.dashboard_server import DashboardServer
 
 _VHOSTS = 10
 

@@ -30,9 +30,9 @@ from brokers.access.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.fields import Field, encode_table
 from dashboard.core.config.data_folder import DATABASE
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, start_dashboard
-from tests.support.own_broker import run_own_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 _THREADS, _NAME = 24, "churn"
 _CONFIG = "log.exchange = true\nlog.exchange.level = warning"

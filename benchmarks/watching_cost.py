@@ -17,7 +17,7 @@ from benchmarks import cpu
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.load import many_queues
 from benchmarks.request_cost import RequestMeter
-from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
+from tests.support.rabbitmq.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
 
 # The request that the official UI sends every 5 s when sorted by backlog.
 _PAGE = "queues?page=1&page_size=100&name=&use_regex=false&pagination=true&sort=messages_ready&sort_reverse=true"

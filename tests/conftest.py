@@ -19,11 +19,12 @@ from brokers.core import by_broker
 from brokers.metrics.series import snapshots
 from dashboard.accounts.api import streaming
 from dashboard.charts.queries import series as chart_series
-from tests.support import brokers, only_here
-from tests.support.brokers import TestBroker
-from tests.support.downloads import skip_unavailable
 from tests.support.examples import scale_examples
-from tests.support.rabbitmq_versions import parse_version
+from tests.support.guards import loopback_only
+from tests.support.installs.downloads import skip_unavailable
+from tests.support.rabbitmq import brokers
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.versions import parse_version
 
 # Hypothesis is slow on a busy machine, which says nothing about the code. Every run uses the same examples.
 hypothesis.settings.register_profile(
@@ -36,16 +37,16 @@ hypothesis.settings.register_profile(
 hypothesis.settings.load_profile("patient")
 
 pytest_plugins = [
-    "tests.support.dashboard_server",
-    "tests.support.audit_targets",
-    "tests.support.browser",
+    "tests.support.warren.dashboard_server",
+    "tests.support.guards.audit_targets",
+    "tests.support.warren.browser",
     "tests.support.clock",
-    "tests.support.periodic",
-    "tests.support.local_cluster",
-    "tests.support.own_broker",
-    "tests.support.postgres",
-    "tests.support.template_attributes",
-    "tests.support.unavailable",
+    "tests.support.guards.periodic",
+    "tests.support.rabbitmq.local_cluster",
+    "tests.support.rabbitmq.own_broker",
+    "tests.support.servers.postgres",
+    "tests.support.guards.template_attributes",
+    "tests.support.installs.unavailable",
 ]
 
 # Fixtures that start or need whole programs.
@@ -54,7 +55,7 @@ _SLOW = {"own_broker", "production_broker", "local_cluster", "make_dashboard", "
 
 def pytest_configure(config: pytest.Config) -> None:
     """Choose the source of test brokers and create their run directory. Workers skip this step."""
-    only_here.block_remote_connections()
+    loopback_only.block_remote_connections()
     if hasattr(config, "workerinput"):
         return
     folder = Path(tempfile.mkdtemp(prefix="warren-run-"))
@@ -152,7 +153,7 @@ def watcher(request: pytest.FixtureRequest, vhost: str) -> Iterator[tuple[str, s
 @pytest.fixture(scope="session")
 def django_db_modify_db_settings() -> None:
     """Start from a migrated SQLite file, so that migrations run once instead of once per worker."""
-    from tests.support.dashboard_server import copy_migrated_database  # noqa: PLC0415 - pytest must load plugins first
+    from tests.support.warren.dashboard_server import copy_migrated_database  # noqa: PLC0415 - pytest must load plugins first
 
     if connection.vendor == "sqlite":
         copy_migrated_database(Path(connection.settings_dict["TEST"]["NAME"]))

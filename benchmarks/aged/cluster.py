@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.support.played_cluster import SimulatedCluster, SimulatedNode, SimulatedQueue
+from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode, SimulatedQueue
 
 LASTING_QUEUES = 200
 TEMPORARY_QUEUES = 300

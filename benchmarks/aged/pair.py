@@ -16,7 +16,7 @@ from typing import Any
 
 from benchmarks.aged.cluster import LASTING_QUEUES, TEMPORARY_QUEUES, ChurningCluster
 from benchmarks.apart import set_up_django
-from tests.support.postgres import MISSING, Postgres, find_binaries
+from tests.support.servers.postgres import MISSING, Postgres, find_binaries
 
 _DAYS = (7, 400)
 

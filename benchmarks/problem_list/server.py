@@ -17,7 +17,7 @@ import requests
 from benchmarks.alert_rules import MEASURES
 from benchmarks.results import Result
 from benchmarks.side_by_side import measure_polling, run_side_by_side
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 EMPTY_PAGE = "/replays"
 PAGES = ("/problems", "/problems?owner=none", "/problems?source=alert", "/problems?q=queue-00", "/problems?page=2")

@@ -8,8 +8,8 @@ from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.rabbitmq.permissions.question import Question, parse_access_question
 from tests.access.permission_oracle import PermissionOracle
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def test_access_check_handles_generated_queue_names_and_empty_keys(broker: TestBroker, vhost: str) -> None:

@@ -11,7 +11,7 @@ from brokers.access.definitions import fetch_users_and_permissions
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
 
 
 @pytest.mark.django_db

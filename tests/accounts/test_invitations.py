@@ -14,7 +14,7 @@ from dashboard.accounts import invitations, members, tokens
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import AuditEntry, Invitation, Role, User
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 NEW = "a long new password"

@@ -15,7 +15,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.accounts.views import members as users
 from tests.support.builders import PASSWORD, make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

@@ -11,7 +11,7 @@ from pytest_django import DjangoAssertNumQueries
 from dashboard.accounts import members, tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role, User
 from tests.support.builders import PASSWORD, make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

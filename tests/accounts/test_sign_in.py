@@ -16,7 +16,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.throttle import ADDRESS_FACTOR, format_wait_time
 from tests.support.builders import PASSWORD, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

@@ -14,7 +14,7 @@ from typing import Any
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult, Envelope, LoginPassword
 
-from tests.support.dashboard_server import free_port
+from tests.support.warren.dashboard_server import free_port
 
 Answer = Callable[[BaseHTTPRequestHandler], None]
 

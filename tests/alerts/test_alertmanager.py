@@ -22,9 +22,9 @@ from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
 from tests.support.builders import make_broker
-from tests.support.dashboard_server import free_port
-from tests.support.downloads import UNAVAILABLE
+from tests.support.installs.downloads import UNAVAILABLE
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import free_port
 
 PROGRAM = shutil.which("prometheus-alertmanager")
 pytestmark = [

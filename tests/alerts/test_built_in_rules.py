@@ -13,9 +13,9 @@ from pika.exceptions import AMQPError, UnroutableError
 
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from tests.alerts.receivers import Receiver, http_receiver
-from tests.support.dashboard_server import DashboardServer
-from tests.support.local_cluster import LocalCluster
+from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer
 
 # The built-in rules with shorter durations, because the broker adds its own delays.
 _FOR = {"for": "5s"}

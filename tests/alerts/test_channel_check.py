@@ -14,9 +14,9 @@ from dashboard.accounts.models import Role
 from tests.alerts.receivers import http_receiver, mail_receiver
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.network_servers import tinyproxy
-from tests.support.pages import Page, signed_in
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.servers.network_servers import tinyproxy
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 MAIL = {"host": "127.0.0.1", "security": "none", "from": "warren@example.org", "to": "ann@example.org"}

@@ -21,9 +21,9 @@ from brokers.alerts.message import AlertedObject, Message
 from brokers.alerts.models import Channel
 from tests.alerts.receivers import http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, make_rule, make_webhook
-from tests.support import misbehaving as bad
 from tests.support.cases import all_cases
-from tests.support.certificates import make_certificate, make_server_context
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.simulated import misbehaving as bad
 
 pytestmark = pytest.mark.django_db
 KEY = "5f2a"

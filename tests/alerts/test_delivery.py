@@ -28,7 +28,7 @@ from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiv
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 from tests.support.clock import Clock
-from tests.support.dashboard_server import free_port
+from tests.support.warren.dashboard_server import free_port
 
 pytestmark = pytest.mark.gate
 

@@ -28,8 +28,8 @@ from dashboard.audit_log.transports import SerializedEntry, send_lines
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.problems.system.heartbeat import beat
 from tests.alerts.receivers import http_receiver, status
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.network_servers import tinyproxy
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.servers.network_servers import tinyproxy
 
 pytestmark = pytest.mark.django_db
 

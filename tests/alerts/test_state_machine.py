@@ -11,7 +11,7 @@ from brokers.alerts.condition import Condition
 from brokers.alerts.state_machine import ActiveAlerts, Stage, advance_alert_states, create_empty_state
 from brokers.metrics.lag.state import ConsumerState
 from tests.brokers.metrics.states.playing import simulate_states
-from tests.support.beats import TrafficPhase
+from tests.support.simulated.statistics import TrafficPhase
 
 ABOVE_100 = Condition(above=100, for_ms=60_000)
 SLOT = np.array([7], np.uint32)

@@ -8,9 +8,9 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support import conda
-from tests.support.downloads import install_once
-from tests.support.npm import install_npm_packages
+from tests.support.installs import conda
+from tests.support.installs.downloads import install_once
+from tests.support.installs.npm import install_npm_packages
 
 ROOT = Path(__file__).parents[2]
 _SYMFONY = "messenger amqp-messenger dependency-injection error-handler event-dispatcher property-access serializer"

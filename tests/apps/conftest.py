@@ -13,9 +13,9 @@ import pytest
 
 from brokers.registry.models import Broker
 from tests.apps.builds import ROOT, prepare_program
-from tests.support.brokers import TestBroker
-from tests.support.downloads import UnavailableError, skip_unavailable
-from tests.support.messages import Shop, register_test_broker
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 @pytest.fixture

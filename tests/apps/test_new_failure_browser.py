@@ -9,8 +9,8 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.alerts.receivers import http_receiver
-from tests.support.browser import sign_in_page
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 ORIGIN = "http://warren.test"

@@ -24,9 +24,9 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
-from tests.support.messages import Shop, replay, run_job_inline
-from tests.support.outcomes import wait_for_headline
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import Shop, replay, run_job_inline
+from tests.support.messages.outcomes import wait_for_headline
+from tests.support.messages.scans import scan_queue
 from tests.support.waiting import wait_until
 
 __all__ = ["read"]

@@ -16,7 +16,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.accounts.rights import NOBODY
 from dashboard.audit_log.queries import search as audit_queries
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

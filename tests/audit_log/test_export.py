@@ -16,7 +16,7 @@ from dashboard.audit_log import records
 from tests.audit_log.test_audit_page import entry, list_visible_actions
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 

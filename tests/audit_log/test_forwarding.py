@@ -29,7 +29,7 @@ from dashboard.install.checks.local_checks import check_settings
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.alerts.receivers import Receiver, http_receiver, status
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -1,4 +1,4 @@
-"""Each row says what was changed, and for whom. `tests.support.audit_targets` checks every action in every test."""
+"""Each row says what was changed, and for whom. `tests.support.guards.audit_targets` checks every action in every test."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.audit_log.test_export import read_csv
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -21,10 +21,10 @@ from dashboard.audit_log.models import ForwardingState
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.support.builders import make_user
-from tests.support.network_servers import Server, rsyslog, syslog_ng
-from tests.support.pages import Page, signed_in
-from tests.support.services import write_certificates
+from tests.support.servers.network_servers import Server, rsyslog, syslog_ng
+from tests.support.servers.services import write_certificates
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 

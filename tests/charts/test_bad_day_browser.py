@@ -11,8 +11,8 @@ from playwright.sync_api import BrowserContext, Page, expect
 
 from tests.charts.bad_day import END, OUTAGE, PAUSE, QUEUES
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400)]
 LINES = "(plot) => plot.data.filter((trace) => trace.name)"

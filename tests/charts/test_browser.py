@@ -14,8 +14,8 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, Route, expect
 
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
 HOSTILE = "<img src=x onerror=document.title='taken'> <a href='javascript:1'>x</a> \"%2F../ <b>&amp;"

@@ -17,7 +17,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.charts.conftest import signed_in
 from tests.charts.test_explore_page import DAY_MS, build_chart_url, format_series, make_polled_broker, now
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

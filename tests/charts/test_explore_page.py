@@ -22,7 +22,7 @@ from dashboard.charts.plots.chart_url import ChartSeries
 from tests.charts.conftest import signed_in
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 DAY_MS = 86_400_000

@@ -5,7 +5,7 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 NOW_MS = 1_800_000_060_000

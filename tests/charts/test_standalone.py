@@ -16,7 +16,7 @@ from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.cluster.queries.probe.page import _build_duration_chart
 from dashboard.messages.queries.replays.rate_chart import build_rate_chart
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 
 def render_config(chart: StandaloneChart | None) -> Any:

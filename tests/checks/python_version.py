@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 from tests.checks.stages import ROOT
-from tests.support import conda
-from tests.support.downloads import UnavailableError
+from tests.support.installs import conda
+from tests.support.installs.downloads import UnavailableError
 
 
 def main(version: str, *make_arguments: str) -> int:

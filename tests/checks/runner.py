@@ -16,8 +16,8 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 from tests.checks.stages import ROOT, Stage
-from tests.support.downloads import UNAVAILABLE, UnavailableError
-from tests.support.rabbitmq_versions import install_rabbitmq, parse_version
+from tests.support.installs.downloads import UNAVAILABLE, UnavailableError
+from tests.support.rabbitmq.versions import install_rabbitmq, parse_version
 
 BUDGET_MINUTES = 20
 _CONCURRENT_STAGES = 3

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.rabbitmq.versions import VERSIONS
 
 ROOT = Path(__file__).resolve().parents[2]
 OLDEST, NEWEST = VERSIONS[0], VERSIONS[-1]

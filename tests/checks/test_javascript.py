@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from tests.checks.stages import ROOT
-from tests.support.npm import install_npm_packages
+from tests.support.installs.npm import install_npm_packages
 
 pytestmark = pytest.mark.gate
 

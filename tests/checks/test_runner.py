@@ -9,8 +9,8 @@ import pytest
 from tests.checks.__main__ import main
 from tests.checks.runner import run_stages
 from tests.checks.stages import GATE, RELEASE, ROOT, Stage
-from tests.support.downloads import UNAVAILABLE
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.rabbitmq.versions import VERSIONS
 
 pytestmark = pytest.mark.gate
 
@@ -61,9 +61,11 @@ def test_missing_programs_are_reported(tmp_path, capfd):
 
 
 def test_missing_program_is_a_skip_for_pytest_but_fails_the_stage(tmp_path, capfd):
-    statement = "from tests.support.downloads import run_installer; run_installer('no-such-tool')"
+    statement = "from tests.support.installs.downloads import run_installer; run_installer('no-such-tool')"
     stage = make_stage(tmp_path, "partial", f"{statement}\ndef test_other(): assert True")
-    assert not run_stages([replace(stage, command=(*stage.command, "-p", "tests.support.unavailable"))], tmp_path)
+    assert not run_stages(
+        [replace(stage, command=(*stage.command, "-p", "tests.support.installs.unavailable"))], tmp_path
+    )
     output = capfd.readouterr().out
     assert "1 skipped: no-such-tool is not installed." in output
     assert "partial: INCOMPLETE" in output

@@ -28,7 +28,7 @@ from dashboard.charts.queries.page import build_chart_page
 from dashboard.shell.live.topics import TOPICS
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 DETAILS = {

@@ -13,8 +13,8 @@ from dashboard.common.on_demand import compute_cache_ttl_seconds
 from tests.brokers.polling.conftest import Poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
-from tests.support.played_cluster import SimulatedCluster, SimulatedNode
+from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
+from tests.support.warren.pages import read_html
 
 
 class SlowListingCluster(SimulatedCluster):

@@ -14,10 +14,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.brokers.polling.conftest import Poll, register
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, read_html
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Connect = Callable[[str], pika.BlockingConnection]

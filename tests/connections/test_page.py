@@ -10,10 +10,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.connections.queries.handles import hash_connection_name
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 # RabbitMQ reports a connection and its channels some seconds late.
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.brokers import TestBroker
-from tests.support.browser import BrowserErrors, sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 OPERATION = re.compile(r"/operations/global_parameter\.set")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.markup_lines import find_markup_errors
+from tests.support.guards.markup_lines import find_markup_errors
 
 
 @pytest.mark.parametrize(

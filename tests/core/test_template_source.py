@@ -9,7 +9,7 @@ from django.template import Context, Template
 from django.template.loader import get_template
 
 from dashboard.core.config.data_folder import FILES_DIR
-from tests.support.pages import normalize_html
+from tests.support.warren.pages import normalize_html
 
 
 def render(source: str, **context: object) -> str:

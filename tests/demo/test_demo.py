@@ -19,11 +19,11 @@ from brokers.polling.state import Condition
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
-from tests.support.collected import wait_for_condition
-from tests.support.dashboard_server import DashboardServer, sign_in
-from tests.support.processes import is_process_alive, list_process_tree
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.processes import is_process_alive, list_process_tree
+from tests.support.warren.stored_data import wait_for_condition
 
 pytestmark = pytest.mark.timeout(420)
 BROKER = "demo-shop"

@@ -15,11 +15,11 @@ import pika
 import pytest
 import requests
 
-from tests.support import services
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import ADMIN, DashboardServer, _prepare_data_dir, sign_in
-from tests.support.postgres import Postgres
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers import services
+from tests.support.servers.postgres import Postgres
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import ADMIN, DashboardServer, _prepare_data_dir, sign_in
 
 ROOT = Path(__file__).resolve().parents[2]
 BASE_PATH = "/tools/warren"

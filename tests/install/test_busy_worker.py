@@ -10,8 +10,8 @@ import pytest
 from dashboard.common.process_checks import probe_results
 from tests.install.separate_processes import start
 from tests.messages.replays.conftest import shop
-from tests.support.dashboard_server import start_dashboard
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import start_dashboard
 
 __all__ = ["shop"]
 

@@ -15,8 +15,8 @@ import pytest
 from brokers.registry.models import Broker
 from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.install.checks import key_check, local_checks, process_health
-from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -15,10 +15,10 @@ from brokers.jobs.worker import Worker
 from brokers.polling.models import PollState
 from dashboard.install.checks import broker_check, process_health
 from tests.brokers.jobs.conftest import make_worker, worker
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.messages import register_test_broker
-from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 from tests.support.waiting import wait_until
 
 __all__ = ["make_worker", "worker"]

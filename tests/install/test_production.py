@@ -18,8 +18,8 @@ import pytest
 import requests
 
 from dashboard import command_line
-from tests.support.dashboard_server import free_port
-from tests.support.postgres import Postgres
+from tests.support.servers.postgres import Postgres
+from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(420)]
 ROOT = Path(__file__).resolve().parents[2]

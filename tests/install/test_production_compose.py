@@ -16,9 +16,9 @@ from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.core.config.settings_catalog import DOCUMENTED_VARIABLES
 from dashboard.install.checks.local_checks import check_settings
 from tests.install.separate_processes import manage, run_python
-from tests.support import conda
-from tests.support.downloads import UnavailableError, skip_unavailable
-from tests.support.postgres import Postgres
+from tests.support.installs import conda
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.servers.postgres import Postgres
 
 pytestmark = pytest.mark.slow
 REQUIRED = {

@@ -18,9 +18,9 @@ from dashboard.core.config.redis_config import load_redis_config
 from dashboard.install import install_lock
 from dashboard.install.backup.databases import open_temporary_connection
 from dashboard.install.checks import shared_settings, web_checks
-from tests.support import services
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.postgres import Postgres
+from tests.support.servers import services
+from tests.support.servers.postgres import Postgres
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 
 @pytest.mark.slow

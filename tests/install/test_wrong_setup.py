@@ -21,11 +21,11 @@ from dashboard.common.process_checks import probe_results, redis_status
 from dashboard.core.config.redis_config import load_redis_config
 from tests.install.separate_processes import manage, run_python, start
 from tests.support.builders import make_broker, make_user
-from tests.support.dashboard_server import free_port
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import read_html
-from tests.support.services import plain_redis
+from tests.support.servers.services import plain_redis
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 WORKERS = ("worker", "jobs", "beat")

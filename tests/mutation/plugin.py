@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.db import connection
 
-from tests.support.brokers import RUN_DIR
+from tests.support.rabbitmq.brokers import RUN_DIR
 
 
 @pytest.hookimpl(wrapper=True)

@@ -6,9 +6,9 @@ from brokers.rabbitmq.management.cluster import NodeDetail
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import register
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
-from tests.support.stream_reader import stalled_stream
+from tests.support.traffic.stream_reader import stalled_stream
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

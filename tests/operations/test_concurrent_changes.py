@@ -18,8 +18,8 @@ from dashboard.common.confirmations.contract import UNCHECKED, ConfirmationRequi
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.undo import undo_audit_entry
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -14,8 +14,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import AuditEntry, Role
 from tests.brokers.polling.conftest import register
 from tests.shell.api.conftest import Api, make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -29,8 +29,8 @@ from dashboard.operations.actions.batch_operations import Batch, Selection, run_
 from dashboard.operations.actions.undo import undo_audit_entry
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker, run_job_inline
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker, run_job_inline
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

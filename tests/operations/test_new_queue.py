@@ -9,10 +9,10 @@ import pytest
 
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, signed_in
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 Open = Callable[..., Page]

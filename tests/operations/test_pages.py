@@ -13,10 +13,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.operations.actions import step_report
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import Page, read_html
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

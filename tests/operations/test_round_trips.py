@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 # Each example makes real calls, so shrinking a failure would take minutes.

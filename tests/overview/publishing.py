@@ -11,8 +11,8 @@ from threading import Event
 
 from pika.exceptions import NackError, UnroutableError
 
-from tests.support.brokers import TestBroker
-from tests.support.local_cluster import LocalCluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
 
 _FULL = {"x-max-length": 10, "x-overflow": "reject-publish"}
 # Each client's queue arguments, or None if its exchange has no queue. Both are named after the client.

@@ -10,9 +10,9 @@ import pytest
 from pika.exceptions import AMQPError
 from playwright.sync_api import BrowserContext, Page, expect
 
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 # Polls slow down on a busy machine.

@@ -20,7 +20,7 @@ from dashboard.charts.queries.page import build_chart_page
 from dashboard.core.cells import View
 from dashboard.shell.live.topics import TOPICS
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

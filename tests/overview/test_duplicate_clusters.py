@@ -19,7 +19,7 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 ONE = Identity("rabbit@a", "shop")
 

@@ -37,7 +37,7 @@ from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.queries.metric_tiles import describe_inflow_versus_outflow
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 pytestmark = pytest.mark.django_db
 ZONE = zoneinfo.ZoneInfo("Europe/Berlin")

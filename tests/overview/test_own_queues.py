@@ -7,7 +7,7 @@ from dashboard.accounts.models import Role
 from dashboard.overview.queries.page import build_overview
 from tests.problems.support import store_poll
 from tests.support.builders import EVERYTHING, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -18,9 +18,9 @@ from tests.brokers.polling.conftest import Poll, read, register, tick
 from tests.overview.publishing import Publishers
 from tests.overview.test_charts import build_overview_view
 from tests.support.builders import make_user
-from tests.support.local_cluster import LocalCluster
-from tests.support.pages import signed_in
-from tests.support.rabbitmq_versions import list_selected_versions
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.rabbitmq.versions import list_selected_versions
+from tests.support.warren.pages import signed_in
 
 __all__ = ["read", "tick"]
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(600)]

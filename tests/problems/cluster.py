@@ -14,7 +14,7 @@ from brokers.teams.models import Team
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from tests.alerts.rows import make_webhook
 from tests.support.builders import EVERYTHING, SnapshotObject, append_snapshot, make_broker, snapshot_queue
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 # A queue's name starts with its team and ends with its node.
 QUEUES = ("pay.a", "pay.b", "ship.a", "ship.b", "other.a")

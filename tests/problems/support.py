@@ -17,7 +17,7 @@ from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.problems.queries.page import build_top_problem_rows
 from dashboard.problems.queries.row import ProblemRow
 from tests.support.builders import EVERYTHING, SnapshotObject, append_snapshot, make_broker, snapshot_queue
-from tests.support.detectors import check_new_polls, store_findings
+from tests.support.warren.detectors import check_new_polls, store_findings
 
 
 def queue_without_consumers(vhost: str, name: str, ready: int = 5) -> SnapshotObject:

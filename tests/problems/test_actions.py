@@ -28,7 +28,7 @@ from tests.problems.support import (
     store_poll,
 )
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 SILENCE = {"scope": "problem", "minutes": "60", "reason": "Known issue"}

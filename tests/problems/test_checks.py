@@ -22,11 +22,11 @@ from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import register
 from tests.problems.support import get_problem_statuses, list_problem_rows, store_poll
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.clock import Clock
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

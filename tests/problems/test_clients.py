@@ -20,8 +20,8 @@ from brokers.timeline.models import ObservedChange
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import read, register, tick
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 __all__ = ["read", "tick"]
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

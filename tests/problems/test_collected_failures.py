@@ -16,10 +16,10 @@ from brokers.teams.models import Team
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import start_undo_put_back
 from tests.problems.test_failure_groups import NAMES, NEW, OLD, scene
-from tests.support.messages import replay, run_job_inline
-from tests.support.outcomes import Application, wait_for_headline
-from tests.support.pages import Page
-from tests.support.scans import index_archives
+from tests.support.messages.dead_letters import replay, run_job_inline
+from tests.support.messages.outcomes import Application, wait_for_headline
+from tests.support.messages.scans import index_archives
+from tests.support.warren.pages import Page
 
 __all__ = ["scene"]
 pytestmark = pytest.mark.slow

@@ -26,8 +26,8 @@ from tests.problems.cluster import Cluster
 from tests.problems.isolation.scene import crash
 from tests.problems.support import get_problem_statuses, list_problem_rows, queue_without_consumers, store_poll
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -6,7 +6,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import VhostDetail
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

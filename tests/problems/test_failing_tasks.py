@@ -18,7 +18,7 @@ from dashboard import schedule
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_rule, make_webhook
 from tests.support.builders import make_broker
-from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with, route_by_path
 
 pytestmark = pytest.mark.planted_fault
 

@@ -37,12 +37,12 @@ from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.detectors import detect_problems, run_detector
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.outcomes import Application, check_result, wait_for_headline
-from tests.support.pages import Page, read_html, signed_in
-from tests.support.scans import index_archives, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.messages.outcomes import Application, check_result, wait_for_headline
+from tests.support.messages.scans import index_archives, run_scan_jobs, scan_queue
 from tests.support.waiting import wait_until
+from tests.support.warren.detectors import detect_problems, run_detector
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.slow
 OLD, NEW = "TimeoutError: no answer", "CardError: declined by northpay"

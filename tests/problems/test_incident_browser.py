@@ -13,9 +13,9 @@ from playwright.sync_api import Page, expect
 
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.brokers import TestBroker
-from tests.support.browser import BrowserErrors, sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 ENVIRONMENT = {"WARREN_TRUSTED_ORIGINS": "http://warren.test", "WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}

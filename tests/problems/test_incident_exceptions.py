@@ -14,9 +14,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, store_poll
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.pages import Page, signed_in
-from tests.support.scans import run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.messages.scans import run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.slow
 ERROR = "CardError: declined by northpay"

@@ -15,7 +15,7 @@ from dashboard.problems.queries.open_problems import list_open_problems
 from tests.problems.outage import store_node_outage
 from tests.shell.api.test_alerts import api_for
 from tests.support.builders import EVERYTHING, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 SILENCE = {"scope": "problem", "minutes": "60", "reason": "Maintenance"}

@@ -21,8 +21,8 @@ from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import make_user
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
 

@@ -25,8 +25,8 @@ from dashboard.problems.queries.page import PER_PAGE
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_poll
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.warren.detectors import detect_problems
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -18,8 +18,8 @@ from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, get_problem_statuses, list_problem_rows, store_poll
 from tests.shell.api.test_alerts import api_for, send_json
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

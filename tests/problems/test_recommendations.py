@@ -11,7 +11,7 @@ from dashboard.accounts.models import Role
 from dashboard.shell.live.topics import TOPICS
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.builders import EVERYTHING, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

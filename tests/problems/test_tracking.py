@@ -23,7 +23,7 @@ from tests.problems.support import (
     store_poll,
 )
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HEALTHY = snapshot_queue("a", "orders", ready=0, unacked=0, consumers=1)

@@ -28,8 +28,8 @@ from dashboard.shell.live.topics import TOPICS
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_advice, store_poll
 from tests.support.builders import make_user
-from tests.support.detectors import store_findings
-from tests.support.pages import signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -17,7 +17,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from dashboard.install.backup.restore import restore_backup_from_file
 from tests.install.backup.stored import read_stored, store_each_kind, store_undo
-from tests.support.archive import read_body
+from tests.support.messages.archive import read_body
 from tests.support.waiting import wait_until
 
 

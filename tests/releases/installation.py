@@ -16,7 +16,7 @@ from typing import Any
 import psycopg
 
 from tests.releases.catalog import ROOT
-from tests.support.postgres import find_binaries
+from tests.support.servers.postgres import find_binaries
 
 FAKE_KEY = base64.urlsafe_b64encode(b"fake-key-for-release-fixtures-00")
 # Lines of a dump that only psql or a recent server accepts.

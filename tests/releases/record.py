@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 
 from tests.releases.catalog import COMMIT, DATA, FOLDER, format_names
 from tests.releases.installation import Installation
-from tests.support.postgres import MISSING, find_binaries, make_cluster
+from tests.support.servers.postgres import MISSING, find_binaries, make_cluster
 
 
 def main() -> None:

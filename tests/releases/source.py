@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.releases.catalog import ROOT
-from tests.support.downloads import install_once, run_installer
+from tests.support.installs.downloads import install_once, run_installer
 
 # The published commit, if fixes followed the one that names the recording.
 _PUBLISHED = {"a53e2333": "2ceeec16"}

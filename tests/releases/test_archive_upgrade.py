@@ -19,8 +19,8 @@ from tests.releases.catalog import ROOT
 from tests.releases.scenarios.dead_letters import run_replay
 from tests.releases.scenarios.program import TIMEOUT_S, Program, connect_program, create_vhost
 from tests.releases.source import extract_source
-from tests.support.dashboard_server import start_dashboard
-from tests.support.downloads import UnavailableError, skip_unavailable
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.warren.dashboard_server import start_dashboard
 
 # The test starts Warren three times, and runs about 15 commands.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]

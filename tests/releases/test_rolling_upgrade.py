@@ -31,8 +31,8 @@ from tests.releases.scenarios.program import ENVIRONMENT, TIMEOUT_S, Program, co
 from tests.releases.scenarios.results import read_recording
 from tests.releases.scenarios.runner import create_vhosts, run_scenarios
 from tests.releases.source import extract_source
-from tests.support.dashboard_server import sign_in, start_dashboard
-from tests.support.downloads import UnavailableError, skip_unavailable
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.warren.dashboard_server import sign_in, start_dashboard
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from tests.brokers.metrics.series.histories import METRICS
 from tests.releases.catalog import ENGINES, RELEASES, read_data
 from tests.releases.differences import find_differences
 from tests.releases.installation import Installation
-from tests.support.postgres import MISSING, find_binaries
+from tests.support.servers.postgres import MISSING, find_binaries
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("engine", ENGINES)]
 

@@ -2,7 +2,7 @@ import pytest
 
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 
 @pytest.fixture

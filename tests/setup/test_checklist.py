@@ -17,7 +17,7 @@ from dashboard.setup.queries.checklist import ITEMS, list_item_rows
 from tests.alerts.receivers import http_receiver, status
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 SETUP = "/settings/setup"

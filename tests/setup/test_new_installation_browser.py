@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 SLOW_MS = 60_000

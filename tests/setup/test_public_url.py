@@ -13,7 +13,7 @@ from dashboard.accounts.sso.oidc import build_redirect_uri
 from dashboard.setup.forms import parse_origin
 from tests.support.builders import PASSWORD
 from tests.support.cases import all_cases
-from tests.support.pages import Page
+from tests.support.warren.pages import Page
 
 DIALOG = "/settings/setup/public-url"
 ORIGIN = "https://links.example.org"

@@ -9,10 +9,10 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import BrowserContext, Page, expect
 
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.dashboard_server import DashboardServer
-from tests.support.messages import fill_dead_letter_queue
+from tests.support.messages.dead_letters import fill_dead_letter_queue
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
-from tests.support.browser import BrowserErrors, sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.browser
 

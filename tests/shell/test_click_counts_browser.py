@@ -18,10 +18,10 @@ import pika
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 

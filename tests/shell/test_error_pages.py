@@ -14,7 +14,7 @@ from django.urls import reverse
 from dashboard.accounts.models import Role
 from dashboard.shell.views import errors
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 def extract_main_text(page: bytes) -> str:

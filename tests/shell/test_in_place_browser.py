@@ -9,9 +9,9 @@ import shutil
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.browser import sign_in_page
 from tests.support.builders import PASSWORD
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = pytest.mark.browser
 

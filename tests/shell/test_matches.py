@@ -13,7 +13,7 @@ from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 

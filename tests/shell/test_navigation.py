@@ -16,7 +16,7 @@ from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation, describe_roles, get_initials
 from dashboard.shell.views.legacy_redirects import MOVED
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -7,8 +7,8 @@ from playwright.sync_api import expect
 
 from dashboard.common.scope import Scope
 from dashboard.shell.menu import SECTIONS
-from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.messages import fill_dead_letter_queue
+from tests.support.messages.dead_letters import fill_dead_letter_queue
+from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
 
 pytestmark = pytest.mark.browser
 

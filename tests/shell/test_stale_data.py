@@ -20,7 +20,7 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.shell.live.topics import TOPICS
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

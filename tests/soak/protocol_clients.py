@@ -15,7 +15,7 @@ from proton import Message, Timeout
 from proton.utils import BlockingConnection
 from rstream import AMQPMessage, Consumer, ConsumerOffsetSpecification, OffsetType, Producer, amqp_decoder
 
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 BACKLOG, RATE, DRAINED_A_SECOND = 2_000, 10, 100

@@ -18,10 +18,10 @@ from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, build_a
 from dashboard.demo.local_rabbitmq import LocalRabbitMQ
 from tests.access.permission_oracle import PermissionOracle
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import run_own_broker
-from tests.support.rabbitmq_node import read_node
-from tests.support.rabbitmq_versions import install_rabbitmq
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.node import read_node
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.rabbitmq.versions import install_rabbitmq
 
 pytestmark = SOAK_MARKS
 

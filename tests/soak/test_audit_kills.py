@@ -22,9 +22,9 @@ import psutil
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
-from tests.support.processes import list_process_tree
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
+from tests.support.warren.processes import list_process_tree
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

@@ -18,7 +18,7 @@ from brokers.messages.auto_scans.models import AutoScanQueue
 from brokers.messages.auto_scans.scheduler import RETRY_MS
 from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
-from tests.support.messages import run_job_inline
+from tests.support.messages.dead_letters import run_job_inline
 
 CYCLES = 200
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

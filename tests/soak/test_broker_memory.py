@@ -20,9 +20,9 @@ from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.spool import Spool
 from tests.soak.size import choose_size
-from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
-from tests.support.messages import register_test_broker, replay
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import register_test_broker, replay
+from tests.support.messages.scans import scan_queue
+from tests.support.rabbitmq.broker_memory import NodeMemory, consume_positions, fill_queue
 from tests.support.waiting import wait_until
 
 pytestmark = [

@@ -23,7 +23,7 @@ import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
-from tests.support.dashboard_server import DashboardServer, start_dashboard
+from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 pytestmark = SOAK_MARKS
 

@@ -10,10 +10,10 @@ import pytest
 import requests
 
 from brokers.messages.replay.spec import MessageSelection, Target
-from tests.support.broker_memory import consume_positions, fill_queue
-from tests.support.messages import register_test_broker, replay
-from tests.support.own_broker import run_production_broker
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import register_test_broker, replay
+from tests.support.messages.scans import scan_queue
+from tests.support.rabbitmq.broker_memory import consume_positions, fill_queue
+from tests.support.rabbitmq.own_broker import run_production_broker
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(900)]

@@ -16,7 +16,7 @@ from tests.soak.conservation.storage.rounds import play_fault, play_size_limits
 from tests.soak.conservation.storage.site import Site, start_site
 from tests.soak.conservation.testbed import Testbed, start_testbed
 from tests.soak.size import IS_FULL, choose_size
-from tests.support.brokers import list_broker_versions
+from tests.support.rabbitmq.brokers import list_broker_versions
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(1800)]
 

@@ -19,13 +19,13 @@ from brokers.metrics.lag.state import METRICS, ConsumerState
 from brokers.metrics.series.codec import Snapshot, decode_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
-from tests.support.brokers import (
+from tests.support.rabbitmq.brokers import (
     TestBroker,
     get_test_broker,
     list_broker_versions,
 )
-from tests.support.dashboard_server import start_dashboard
-from tests.support.situations import CompletedPhase, ScenarioRunner, Script, build_scripts
+from tests.support.traffic.situations import CompletedPhase, ScenarioRunner, Script, build_scripts
+from tests.support.warren.dashboard_server import start_dashboard
 
 pytestmark = SOAK_MARKS
 

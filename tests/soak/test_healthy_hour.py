@@ -25,11 +25,11 @@ from brokers.problems.detection.detectors.advice import collect_configuration_ad
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
-from tests.support.detectors import build_context
-from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import OwnBroker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.traffic.lag_run import read_definitions, run_poll_now
+from tests.support.warren.detectors import build_context
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
 

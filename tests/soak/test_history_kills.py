@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

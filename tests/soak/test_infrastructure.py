@@ -16,10 +16,10 @@ import psycopg
 import pytest
 
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
-from tests.support import services
-from tests.support.dashboard_server import DashboardServer, sign_in
-from tests.support.own_broker import OwnBroker
-from tests.support.postgres import Postgres
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.servers import services
+from tests.support.servers.postgres import Postgres
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

@@ -16,8 +16,9 @@ import pytest
 from brokers.core import by_broker
 from tests.brokers.polling.conftest import register
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
-from tests.support import brokers, lag_judge, lag_run
-from tests.support.aged_load import AgedLoad, build_queue_scenarios
+from tests.support.rabbitmq import brokers
+from tests.support.traffic import lag_judge, lag_run
+from tests.support.traffic.aged_load import AgedLoad, build_queue_scenarios
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
 

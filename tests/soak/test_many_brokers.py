@@ -27,12 +27,12 @@ import pytest
 
 from brokers.core.clock import now_ms
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
-from tests.support.brokers import get_test_broker, list_broker_versions
-from tests.support.dashboard_server import free_port
-from tests.support.downloads import UNAVAILABLE
-from tests.support.played_cluster import SimulatedCluster
-from tests.support.postgres import make_cluster
-from tests.support.services import plain_redis
+from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.rabbitmq.brokers import get_test_broker, list_broker_versions
+from tests.support.servers.postgres import make_cluster
+from tests.support.servers.services import plain_redis
+from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

@@ -17,7 +17,7 @@ import pytest
 
 from tests.brokers.hosted.secured_broker import SecuredBroker, secured_broker
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = SOAK_MARKS
 

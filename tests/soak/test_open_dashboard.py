@@ -12,7 +12,7 @@ import pytest
 import yaml
 from playwright.sync_api import expect
 
-from tests.support.browser import sign_in_page
+from tests.support.warren.browser import sign_in_page
 
 MINUTES = float(os.environ.get("WARREN_TEST_DASHBOARD_MINUTES", "30"))
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(MINUTES * 60 + 900)]

@@ -20,11 +20,11 @@ from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.dashboard_server import free_port
-from tests.support.detectors import detect_problems
-from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import run_own_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.traffic.lag_run import read_definitions, run_poll_now
+from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.detectors import detect_problems
 
 if TYPE_CHECKING:
     from tests.soak.protocol_clients import Clients

@@ -18,9 +18,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams
 from tests.soak.size import SOAK_MARKS
-from tests.support.downloads import UNAVAILABLE
-from tests.support.local_cluster import LocalCluster
-from tests.support.messages import register_test_broker
+from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True), pytest.mark.faults]

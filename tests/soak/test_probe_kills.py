@@ -14,7 +14,7 @@ from brokers.cluster.probe import flow
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.endpoint import Endpoint
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

@@ -15,8 +15,8 @@ from tests.soak.kills.report import format_round, format_totals
 from tests.soak.kills.runner import RoundRunner
 from tests.soak.kills.warren import Warren
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import list_broker_versions
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import list_broker_versions
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 

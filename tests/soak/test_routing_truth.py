@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.topology.random_routes import find_wrong_routes
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]

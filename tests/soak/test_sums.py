@@ -12,12 +12,12 @@ from collections import Counter
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.brokers import TestBroker
-from tests.support.counted import CounterTotals
-from tests.support.known_load import KnownLoad, Sums, run_load_in_background
-from tests.support.lag_run import run_poll_now
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import OwnBroker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.traffic.counter_totals import CounterTotals
+from tests.support.traffic.known_load import KnownLoad, Sums, run_load_in_background
+from tests.support.traffic.lag_run import run_poll_now
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
 

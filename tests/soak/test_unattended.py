@@ -26,12 +26,12 @@ from tests.soak.unattended.incidents import CHANNEL, Incidents
 from tests.soak.unattended.journal import Journal
 from tests.soak.unattended.judge import judge_run
 from tests.soak.unattended.observer import Observer
-from tests.support.brokers import ProductionBroker, as_production_broker
-from tests.support.dashboard_server import DashboardServer
-from tests.support.own_broker import OwnBroker
-from tests.support.production_profile import build_node_options
-from tests.support.rabbitmq_node import read_node
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.rabbitmq.brokers import ProductionBroker, as_production_broker
+from tests.support.rabbitmq.node import read_node
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.rabbitmq.production_profile import build_node_options
+from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.warren.dashboard_server import DashboardServer
 
 SECONDS = 60 * float(os.environ.get("WARREN_TEST_UNATTENDED_MINUTES") or choose_size(15, full=120))
 FOLDER = BASE_DIR / "var" / "unattended"

@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.accounts.rights import Rights, Scope
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 PASSWORD = "a-good-long-password"
 EVERYTHING = Rights(scopes=frozenset({Scope(Role.ADMINISTRATOR)}))

@@ -10,7 +10,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
-from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 
 def _make_dead_letter_queue(name: str, *sources: str) -> SnapshotObject:

@@ -17,7 +17,7 @@ from tests.alerts.pages.test_pages import make_client
 from tests.alerts.rows import make_webhook
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

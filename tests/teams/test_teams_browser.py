@@ -7,9 +7,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 

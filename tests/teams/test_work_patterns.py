@@ -14,7 +14,7 @@ from dashboard.audit_log.models import AuditChange
 from tests.alerts.pages.test_pages import make_client
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 def test_dialog_validates_audits_and_shows_the_work_pattern(prod: Broker) -> None:

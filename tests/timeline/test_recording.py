@@ -19,7 +19,7 @@ from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.brokers.polling.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 
 __all__ = ["read"]

@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 
 from tests.apps.builds import install_java
-from tests.support import conda
-from tests.support.downloads import install_once, run_installer
+from tests.support.installs import conda
+from tests.support.installs.downloads import install_once, run_installer
 
 RABBITMQADMIN = "2.35.0"
 HTTP_CLIENT = "5.7.0"

@@ -16,8 +16,8 @@ from typing import Any
 
 import requests
 
-from tests.support.dashboard_server import free_port
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import free_port
 from tests.tools.installs import QUICK_JVM, install_keycloak
 
 REALM = "acme"

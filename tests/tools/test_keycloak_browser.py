@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.accounts.sso.test_oidc_browser import RECHECK
-from tests.support.dashboard_server import free_port
+from tests.support.warren.dashboard_server import free_port
 from tests.tools.keycloak import REALM, run_keycloak
 
 pytestmark = pytest.mark.timeout(900)

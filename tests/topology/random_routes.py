@@ -18,8 +18,8 @@ from brokers.rabbitmq.amqp.fields import Decimal, Field, Table, encode_table
 from brokers.registry.models import Broker
 from brokers.topology.journey import DeadLetterStep, trace_message
 from brokers.topology.reading import fetch_topology
-from tests.support.brokers import TestBroker
-from tests.support.peeks import build_amqp_address, string_field
+from tests.support.messages.peeks import build_amqp_address, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 
 _TYPES = ("direct", "fanout", "topic", "headers", "headers")
 _QUEUES = 6

@@ -10,7 +10,7 @@ from brokers.topology.advice import Advice, get_topology_advice
 from brokers.topology.reading import Topology
 from brokers.topology.retry import plan_retry
 from dashboard.demo.topology import SHOP_EXCHANGES, SHOP_QUEUES
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 from tests.topology.test_journey import bound
 
 

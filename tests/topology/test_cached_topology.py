@@ -9,7 +9,7 @@ from brokers.topology import reading
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import register
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

@@ -20,7 +20,7 @@ from brokers.topology.name_groups import group_names_by_prefix
 from brokers.topology.retry import plan_retry
 from dashboard.topology.queries.diagram import NodeStyle, build_diagram
 from tests.support.examples import scale_examples
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 from tests.topology.test_advice import queue
 from tests.topology.test_journey import SHOP, bound
 

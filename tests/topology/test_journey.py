@@ -9,7 +9,7 @@ from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import End, trace_message
 from tests.support.cases import all_cases
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 
 
 def bound(source: str, target: str, key: str = "", to: str = "queue", **arguments: Any) -> Binding:

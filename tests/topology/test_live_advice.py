@@ -22,11 +22,11 @@ from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import register
 from tests.problems.support import store_poll
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.detectors import build_context
-from tests.support.topologies import build_topology
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.topologies import build_topology
+from tests.support.warren.detectors import build_context
 from tests.topology.test_advice import queue
 
 QUEUES = [

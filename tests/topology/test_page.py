@@ -15,11 +15,11 @@ from brokers.registry.models import Broker
 from brokers.topology import graph
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 # A poll with this interval stays fresh however long a test takes.

@@ -15,8 +15,8 @@ from brokers.registry.models import Broker
 from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.reading import fetch_topology
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = pytest.mark.django_db
 

@@ -23,11 +23,11 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.operations.actions.undo import undo_audit_entry
 from dashboard.topology import actions as retries
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 
 def shop(queue: Queue, version: str = "4.3.6", policy: dict[str, Any] | None = None) -> Topology:

@@ -13,9 +13,9 @@ from django.test import Client
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

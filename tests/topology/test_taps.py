@@ -14,7 +14,7 @@ from brokers.registry.connections import get_management_user_client
 from brokers.topology.reading import fetch_topology
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
 
 pytestmark = pytest.mark.django_db
 

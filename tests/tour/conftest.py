@@ -13,8 +13,8 @@ from dataclasses import dataclass
 import pytest
 
 from dashboard.core.config.data_folder import BASE_DIR
-from tests.support.dashboard_server import free_port
-from tests.support.downloads import UNAVAILABLE
+from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.warren.dashboard_server import free_port
 
 IMAGE = "localhost/warren-tour"
 

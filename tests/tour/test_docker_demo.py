@@ -10,8 +10,8 @@ import pytest
 import requests
 
 from dashboard.demo.local_rabbitmq import load_broker
-from tests.support.dashboard_server import sign_in
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import sign_in
 from tests.tour.conftest import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

@@ -19,8 +19,8 @@ from brokers.access.plans.plan_storage import create_access_plan
 from brokers.core import by_broker
 from brokers.registry.models import Broker
 from tests.messages.replays.conftest import worker
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 __all__ = ["worker"]
 

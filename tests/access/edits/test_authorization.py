@@ -17,7 +17,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, read_html
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = pytest.mark.gate
 

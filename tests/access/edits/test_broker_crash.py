@@ -18,9 +18,9 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.common.confirmations.contract import UNCHECKED
 from tests.access.edits.conftest import describe_plan
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import OwnBroker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(600)]

@@ -15,7 +15,7 @@ from brokers.problems.detection.detectors.permissions import find_permission_pro
 from tests.access.edits.conftest import BrokerSandbox
 from tests.access.test_typos import QUEUES, TYPOS
 from tests.access.usage.conftest import observe
-from tests.support.detectors import build_context
+from tests.support.warren.detectors import build_context
 
 pytestmark = pytest.mark.slow
 OTHERS = ("mails", "orders", "orders.dlq")

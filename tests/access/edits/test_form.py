@@ -22,7 +22,7 @@ from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 ENTERED = {
     "user": "billing",

@@ -23,8 +23,8 @@ from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

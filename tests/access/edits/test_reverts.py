@@ -17,7 +17,7 @@ from tests.access.edits.conftest import BrokerSandbox
 from tests.access.edits.test_history import trigger_access_read
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.detectors import build_context
+from tests.support.warren.detectors import build_context
 
 pytestmark = pytest.mark.gate
 

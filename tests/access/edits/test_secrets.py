@@ -17,7 +17,7 @@ from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 def dump_database() -> str:

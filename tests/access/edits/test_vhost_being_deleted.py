@@ -7,7 +7,7 @@ from brokers.access.state import fetch_records
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.management.client import Management
 from tests.support.builders import make_broker
-from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with, route_by_path
 
 # How RabbitMQ 3.10 and 4.3 list a vhost during its deletion.
 GOING = [[], {"recv_oct": 770, "metadata": {"default_queue_type": "classic"}, "default_queue_type": "classic"}]

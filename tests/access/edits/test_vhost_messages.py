@@ -5,7 +5,7 @@ import pytest
 from dashboard.access.actions import plans as access
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
-from tests.support.messages import run_job_inline
+from tests.support.messages.dead_letters import run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -11,7 +11,7 @@ from django.test import Client
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.support.builders import make_broker, make_user
-from tests.support.played_cluster import SimulatedCluster, simulated_cluster
+from tests.support.simulated.cluster import SimulatedCluster, simulated_cluster
 
 
 def row(user: str, vhost: str, configure: str, write: str, read: str) -> dict[str, str]:

@@ -11,7 +11,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.shell.api.conftest import Api, make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.simulated.cluster import SimulatedCluster
 
 pytestmark = pytest.mark.gate
 

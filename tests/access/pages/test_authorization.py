@@ -11,7 +11,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.shell.test_landmarks import faults
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

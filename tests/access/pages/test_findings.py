@@ -29,8 +29,8 @@ from tests.access.pages.conftest import definitions
 from tests.access.pages.test_page import page, words
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.large_definitions import generate_definitions as large
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.simulated.large_definitions import generate_definitions as large
 
 RISK = {"code": "unanchored", "user": "shipping", "vhost": "shop", "permission": "read", "expression": "orders"}
 

@@ -12,7 +12,7 @@ from brokers.core import clock
 from dashboard.accounts.models import Role
 from tests.access.pages.conftest import definitions
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from django.test import Client
 from brokers.registry.models import Broker
 from tests.access.pages.conftest import row
 from tests.access.pages.test_page import page, words
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.simulated.cluster import SimulatedCluster
 
 
 def rows(text: str) -> list[dict[str, str]]:

@@ -13,11 +13,11 @@ from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.access.queries import permission_cache
 from dashboard.accounts.rights import Role
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.warren.pages import read_html
 
 
 def page(client: Client, broker: Broker, path: str = "", status: int = 200, **asked: Any) -> str:

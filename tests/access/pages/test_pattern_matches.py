@@ -11,7 +11,7 @@ from django.utils.html import strip_tags
 from brokers.access.usage.store import ActivityKey
 from tests.access.pages.conftest import definitions
 from tests.access.usage.conftest import observe
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 def read_text(response) -> str:

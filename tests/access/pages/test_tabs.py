@@ -15,8 +15,8 @@ from dashboard.accounts.rights import Role
 from tests.access.pages.conftest import row
 from tests.access.pages.test_page import page, words
 from tests.support.builders import make_user
-from tests.support.pages import read_html
-from tests.support.played_cluster import SimulatedCluster
+from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.warren.pages import read_html
 
 
 def rows(html: str) -> list[str]:

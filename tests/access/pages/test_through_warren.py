@@ -18,7 +18,7 @@ from dashboard.accounts.tokens import create_token
 from tests.access.edits.conftest import place
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 __all__ = ["place"]
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.access.edits.conftest import BrokerSandbox
 from tests.access.reviews.conftest import EVERYTHING
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
 # The real listener is tested in test_real_clients.py. This stores what it would have recorded in 90 days.

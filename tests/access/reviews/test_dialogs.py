@@ -12,7 +12,7 @@ from dashboard.accounts.models import Role
 from dashboard.core.tags.names import wrap_pattern
 from tests.access.reviews.test_workflow import Reviewer
 from tests.support.builders import make_user
-from tests.support.pages import read_html, signed_in
+from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = pytest.mark.gate
 

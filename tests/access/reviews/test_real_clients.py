@@ -24,11 +24,11 @@ from brokers.registry.models import Broker
 from tests.access.edits.conftest import apply
 from tests.access.usage.conftest import add_user, connect_as
 from tests.access.usage.test_listener import wait_for_listener
-from tests.support.detectors import build_context
-from tests.support.lag_run import run_poll_now
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import run_own_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.traffic.lag_run import run_poll_now
 from tests.support.waiting import wait_until
+from tests.support.warren.detectors import build_context
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(900)]
 OWN_QUEUES = {"billing": "invoices", "export": "exports", "mailer": "mail", "celery": "thumbnails"}

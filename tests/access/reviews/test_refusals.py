@@ -21,8 +21,8 @@ from tests.access.reviews.conftest import EVERYTHING
 from tests.access.usage.conftest import observe
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import make_user
-from tests.support.detectors import build_context, store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import build_context, store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
 

@@ -23,7 +23,7 @@ from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import MINUTE_MS, Reviewer
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 # The exports of a review that commit 7a6bdb2a closed. Never regenerate them.
 RECORDED = Path(__file__).with_name("closed_report")

@@ -13,9 +13,9 @@ from playwright.sync_api import expect
 
 from tests.access.usage.conftest import add_user, connect_as
 from tests.alerts.receivers import http_receiver, mail_receiver
-from tests.support.browser import sign_in_page
-from tests.support.own_broker import run_own_broker
+from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser, pytest.mark.timeout(900)]
 PUBLIC_URL = "https://warren.example.org"

@@ -21,7 +21,7 @@ from tests.access.usage.conftest import connect_as
 from tests.alerts.rows import make_webhook
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
 

@@ -23,8 +23,8 @@ from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.detectors import build_context, run_detector
-from tests.support.pages import read_html, signed_in
+from tests.support.warren.detectors import build_context, run_detector
+from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = pytest.mark.gate
 

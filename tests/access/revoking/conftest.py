@@ -16,8 +16,8 @@ from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox, any_place, place
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 __all__ = ["any_place", "place"]
 

@@ -13,9 +13,9 @@ from dashboard.access.actions import plans
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.integrations.cli.main import run_command_if_remote
 from tests.support.builders import make_user
-from tests.support.messages import run_job_inline
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import run_job_inline
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 
 @pytest.mark.gate

@@ -14,10 +14,10 @@ from brokers.access.live import fetch_live_access
 from brokers.problems.detection.detectors.permissions import find_permission_problems
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
-from tests.support.detectors import build_context
-from tests.support.pages import Page, signed_in
-from tests.support.stream_reader import StalledStream
+from tests.support.traffic.stream_reader import StalledStream
 from tests.support.waiting import wait_until
+from tests.support.warren.detectors import build_context
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.slow
 CONSUMING = ("revoked_access", "critical", ["feed"])

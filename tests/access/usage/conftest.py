@@ -9,7 +9,7 @@ from brokers.access.usage import store
 from brokers.access.usage.models import CoveredPeriod, UsageState
 from brokers.access.usage.operations import UsageSource
 from brokers.core.clock import DAY_MS, now_ms
-from tests.support.own_broker import run_own_broker
+from tests.support.rabbitmq.own_broker import run_own_broker
 
 
 @pytest.fixture(scope="module")

@@ -18,8 +18,8 @@ from brokers.core.clock import now_ms
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.access.usage.conftest import add_user, connect_as
-from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.traffic.lag_run import read_definitions, run_poll_now
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

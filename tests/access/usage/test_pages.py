@@ -15,9 +15,9 @@ from brokers.topology.clients import Client
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.usage.conftest import add_user, connect_as, observe
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -12,8 +12,8 @@ from pytest_django.live_server_helper import LiveServer
 from dashboard.accounts.models import Role
 from tests.accounts.second_factor.helpers import generate_totp_code
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import BrowserErrors
 from tests.support.builders import PASSWORD, make_user
+from tests.support.warren.browser import BrowserErrors
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400)]
 AUTHENTICATOR = {"protocol": "ctap2", "transport": "internal", "hasUserVerification": True, "isUserVerified": True}

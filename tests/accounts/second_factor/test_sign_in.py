@@ -28,7 +28,7 @@ from tests.accounts.second_factor.helpers import (
     is_signed_in,
 )
 from tests.support.builders import PASSWORD, make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.support.dashboard_server import free_port
-from tests.support.npm import install_npm_packages
+from tests.support.installs.npm import install_npm_packages
+from tests.support.warren.dashboard_server import free_port
 
 _SOURCE = Path(__file__).with_name("provider")
 SECRET = "a secret: with/odd+characters%"

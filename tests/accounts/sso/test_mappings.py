@@ -11,7 +11,7 @@ from dashboard.accounts.sso.identities import get_or_create_authorized_member
 from tests.accounts.sso.helpers import list_roles, map_role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -30,8 +30,8 @@ from dashboard.core.config.sso import load_sso_settings
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.sso.provider import Provider
 from tests.support.builders import PASSWORD, make_broker, make_user
-from tests.support.dashboard_server import free_port
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

@@ -18,7 +18,7 @@ from dashboard.install.supervisor.processes import list_processes
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.test_every_url import ADDRESSES
 from tests.support.builders import PASSWORD, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 PROXY, STRANGER = "192.0.2.10", "192.0.2.99"

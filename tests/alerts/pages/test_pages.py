@@ -17,7 +17,7 @@ from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
 from tests.alerts.rows import make_rule, make_webhook
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -9,9 +9,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.alerts.receivers import Receiver, http_receiver
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.promise, pytest.mark.timeout(400)]
 # Polls slow down on a busy machine.

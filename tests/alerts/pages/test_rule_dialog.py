@@ -9,7 +9,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 NAME = "pay,in*"

@@ -12,7 +12,7 @@ from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

@@ -10,7 +10,7 @@ from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from tests.alerts.pages.test_pages import get_page_text, make_client
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, read_html
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 ASKED = {"measure": "queue.time_lag", "object": "pay.*", "compare": "above", "threshold": "120", "for": "0"}

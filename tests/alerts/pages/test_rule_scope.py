@@ -12,7 +12,7 @@ from dashboard.common.scope import COOKIE, Scope
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 RULE = {"measure": "queue.ready", "compare": "above", "threshold": "5", "for": "0"}

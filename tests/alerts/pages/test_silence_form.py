@@ -16,7 +16,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.alerts.forms.silence import SilenceForm
 from tests.alerts.pages.test_pages import get_page_text, make_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

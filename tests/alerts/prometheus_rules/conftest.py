@@ -5,8 +5,8 @@ import json
 import pytest
 
 from benchmarks.prometheus import Prometheus
-from tests.support import debian
-from tests.support.downloads import UnavailableError, install_once, skip_unavailable
+from tests.support.installs import debian
+from tests.support.installs.downloads import UnavailableError, install_once, skip_unavailable
 
 
 @pytest.fixture

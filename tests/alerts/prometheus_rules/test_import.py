@@ -12,7 +12,7 @@ from tests.alerts.prometheus_rules.test_files import RULES
 from tests.alerts.rows import make_rule
 from tests.integrations.cli.test_remote import warren
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 __all__ = ["warren"]
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -10,8 +10,8 @@ from brokers.alerts.models import Alert
 from brokers.alerts.rule_import import import_rules
 from tests.alerts.prometheus_rules.test_conversion import expand
 from tests.brokers.polling.conftest import read, register, tick
-from tests.support.own_broker import run_own_broker
-from tests.support.rabbitmq_versions import VERSIONS, list_selected_versions
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.rabbitmq.versions import VERSIONS, list_selected_versions
 from tests.support.waiting import wait_until
 
 __all__ = ["read", "tick"]

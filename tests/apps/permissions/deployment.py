@@ -19,8 +19,8 @@ from pika.exceptions import ChannelClosedByBroker
 
 from tests.apps.builds import ROOT, install_libraries
 from tests.apps.permissions.catalog import APPLICATIONS
-from tests.support.brokers import TestBroker
-from tests.support.downloads import UnavailableError, install_once, run_installer, skip_unavailable
+from tests.support.installs.downloads import UnavailableError, install_once, run_installer, skip_unavailable
+from tests.support.rabbitmq.brokers import TestBroker
 
 VHOST = "company"
 _PATIENCE_S = 150

@@ -12,7 +12,7 @@ from pika.exceptions import ChannelClosedByBroker
 from tests.access.usage.conftest import connect_as
 from tests.apps.permissions.catalog import APPLICATIONS
 from tests.apps.permissions.deployment import VHOST
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 OPERATIONS = {"read": "basic_get", "purge": "queue_purge", "delete": "queue_delete"}

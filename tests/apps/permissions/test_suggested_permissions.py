@@ -27,9 +27,9 @@ from tests.apps.permissions.probing import (
     probe_other_queues,
     read_logged_refusals,
 )
-from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import run_own_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.traffic.lag_run import read_definitions, run_poll_now
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(1200)]

@@ -23,8 +23,8 @@ from tests.apps.scorecard.recording import RECORDINGS, Recording, load_recording
 from tests.apps.scorecard.report import Row, format_claims, format_report
 from tests.apps.scorecard.scoring import list_unattributed, score_warren
 from tests.apps.scorecard.thresholds import LIMITS, evaluate_thresholds
-from tests.support.dashboard_server import copy_migrated_database
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.warren.dashboard_server import copy_migrated_database
 
 _SUITES = sorted({workload.suite for workload in WORKLOADS.values()})
 

@@ -24,8 +24,8 @@ from pika.adapters.utils.connection_workflow import AMQPConnectorException
 from pika.exceptions import AMQPError
 
 from tests.apps.scorecard.workload import Workload
-from tests.support.brokers import TestBroker
-from tests.support.local_cluster import LocalCluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
 
 ROOT = Path(__file__).parents[3]
 QUORUM = {"x-queue-type": "quorum"}

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from tests.apps.scorecard.application import ROOT, Environment
 from tests.apps.scorecard.workload import NODE, Setup, Workload
-from tests.support.brokers import ProductionBroker, TestBroker
-from tests.support.certificates import make_certificate
-from tests.support.dashboard_server import free_port
-from tests.support.local_cluster import LocalCluster
-from tests.support.npm import install_npm_packages
-from tests.support.production_profile import build_node_options
+from tests.support.installs.npm import install_npm_packages
+from tests.support.rabbitmq.brokers import ProductionBroker, TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.rabbitmq.production_profile import build_node_options
+from tests.support.servers.certificates import make_certificate
+from tests.support.warren.dashboard_server import free_port
 
 
 @contextmanager

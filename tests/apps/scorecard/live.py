@@ -23,7 +23,7 @@ from tests.apps.scorecard.observer import CallApi, Observer, observe
 from tests.apps.scorecard.recorder import POLL_S, fetch_responses
 from tests.apps.scorecard.recording import Recording, parse_responses
 from tests.apps.scorecard.workload import Workload
-from tests.support.dashboard_server import start_dashboard
+from tests.support.warren.dashboard_server import start_dashboard
 
 _SAMPLE_S = 15
 _RESPONSES = "responses.jsonl.gz"

@@ -6,7 +6,7 @@ import copy
 import threading
 
 from tests.apps.scorecard.application import Application
-from tests.support.port_forward import PortForward
+from tests.support.servers.port_forward import PortForward
 
 
 class _Path(PortForward):

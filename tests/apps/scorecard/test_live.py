@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests.apps.scorecard.application import ROOT
-from tests.support.rabbitmq_versions import list_selected_versions
+from tests.support.rabbitmq.versions import list_selected_versions
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 

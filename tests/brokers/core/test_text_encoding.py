@@ -14,7 +14,7 @@ from brokers.core.text_encoding import MAX_DEPTH, FileError, decode_text, parse_
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import tls
 from tests.support.cases import all_cases
-from tests.support.certificates import make_certificate
+from tests.support.servers.certificates import make_certificate
 
 DOCUMENT = {"queues": [{"name": "größe \U0001f407 \ufffd", "arguments": {"x-max-length": 2**63, "ratio": 0.5}}]}
 ENCODINGS = [

@@ -32,8 +32,8 @@ from tests.brokers.findings.test_failure_states import fail, fail_on_poison
 from tests.brokers.findings.worked_queue import Message, Workload, iter_polls
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
-from tests.support.pages import signed_in
+from tests.support.warren.detectors import detect_problems
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 

@@ -16,8 +16,8 @@ import pytest
 import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
-from tests.support.brokers import TestBroker
-from tests.support.certificates import make_certificate, make_server_context
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.certificates import make_certificate, make_server_context
 
 
 @dataclass

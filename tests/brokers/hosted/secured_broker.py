@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from dashboard.demo.local_rabbitmq import reserve_free_ports
 from tests.accounts.sso.provider import SECRET, Provider
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import run_own_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import run_own_broker
 
 MONITOR_SCOPE = "rabbitmq.tag:monitoring rabbitmq.read:*/*/*"
 FULL_SCOPE = f"{MONITOR_SCOPE} rabbitmq.tag:policymaker rabbitmq.write:*/*/* rabbitmq.configure:*/warren.*"

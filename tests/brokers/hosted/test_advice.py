@@ -25,8 +25,8 @@ from brokers.rabbitmq.management.structs import Listener, Overview, Whoami
 from brokers.rabbitmq.prometheus.verification import VerifiedEndpoints
 from brokers.registry.details import VhostDetail
 from dashboard.accounts.models import Role
-from tests.support.brokers import TestBroker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def test_shared_hosting_causes_no_warnings(broker: TestBroker, vhost: str) -> None:

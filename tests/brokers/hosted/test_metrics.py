@@ -22,11 +22,11 @@ from brokers.rabbitmq.prometheus.hosted_metrics import create_prometheus_client
 from brokers.registry.services import BrokerInput, add_broker
 from tests.brokers.hosted.provider_proxy import run_provider_proxy
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, tick
-from tests.support.brokers import ProductionBroker
 from tests.support.cases import all_cases
-from tests.support.local_cluster import LocalCluster
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.rabbitmq.brokers import ProductionBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 __all__ = ["tick"]
 AMAZON, CLOUDAMQP = "b-1.mq.test-1.on.aws", "warren-test.rmq.cloudamqp.com"

@@ -25,8 +25,8 @@ from brokers.registry import services
 from brokers.registry.settings import BrokerInput, build_endpoint, load_broker_settings
 from dashboard.cluster.actions import broker_form as form
 from tests.brokers.hosted.secured_broker import create_private_ca
-from tests.support import misbehaving as server
 from tests.support.cases import all_cases
+from tests.support.simulated import misbehaving as server
 
 CLIENT = OAuthClient("https://login.example/token", "warren", "s3cret", "a b", "audience=rabbitmq")
 STORED = BrokerInput(

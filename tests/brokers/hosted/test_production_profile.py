@@ -12,12 +12,12 @@ from brokers.messages.peeking import peek_queue
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.rabbitmq.endpoint import Endpoint
 from dashboard.accounts.models import Role
-from tests.support.brokers import ProductionBroker
 from tests.support.builders import make_user
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.pages import read_html
-from tests.support.production_profile import LENGTH_LIMIT
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.rabbitmq.brokers import ProductionBroker
+from tests.support.rabbitmq.production_profile import LENGTH_LIMIT
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -23,8 +23,8 @@ from dashboard.core.config.data_folder import BASE_DIR
 from tests.brokers.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import Shop, replay
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import Shop, replay
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 

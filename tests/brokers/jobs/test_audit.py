@@ -21,7 +21,7 @@ from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.search import Filter
 from tests.brokers.jobs.conftest import RunFunction
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 ADMINISTRATOR = get_command_line_actor().rights

@@ -11,8 +11,8 @@ from brokers.messages import archiving
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.replay.spec import Target
 from dashboard.accounts.audit import ActionRefusedError
-from tests.support.archive import put_back
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages.archive import put_back
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

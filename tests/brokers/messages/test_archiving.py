@@ -24,11 +24,11 @@ from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
-from tests.support.archive import find_ids, put_back, read_body
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.messages import enqueue_replay, register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.messages.archive import find_ids, put_back, read_body
+from tests.support.messages.dead_letters import enqueue_replay, register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

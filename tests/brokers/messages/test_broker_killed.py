@@ -16,7 +16,7 @@ from brokers.messages.replay.spec import Target, parse_replay_spec
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.visible_replays import Replay
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]
 

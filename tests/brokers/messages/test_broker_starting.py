@@ -14,8 +14,8 @@ from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, UnreachableError
 from brokers.registry.models import Broker
 from tests.brokers.messages.test_model import model  # noqa: F401 - a fixture
-from tests.support.messages import replay
-from tests.support.model_broker import Queue
+from tests.support.messages.dead_letters import replay
+from tests.support.simulated.model_broker import Queue
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

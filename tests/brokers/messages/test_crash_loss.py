@@ -11,10 +11,10 @@ from brokers.messages.replay import disk_write
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.state import load_watch
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay
-from tests.support.outcomes import Application, check_result, expire_numbers
-from tests.support.own_broker import OwnBroker
-from tests.support.rabbitmq_versions import list_selected_versions
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay
+from tests.support.messages.outcomes import Application, check_result, expire_numbers
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.rabbitmq.versions import list_selected_versions
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(600)]

@@ -8,8 +8,8 @@ from brokers.messages.memory_budget import MINIMUM, RESERVED_MS, MemoryLimit, Sh
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.prefetch import PrefetchPlanner
 from brokers.rabbitmq.management.structs import Node, Queue
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = pytest.mark.django_db
 MIB = 1 << 20

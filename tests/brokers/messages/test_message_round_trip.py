@@ -20,8 +20,8 @@ from brokers.rabbitmq.amqp.properties import (
 )
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, find_message_origin, parse_deaths
-from tests.support.brokers import TestBroker
-from tests.support.peeks import build_amqp_address, string_field
+from tests.support.messages.peeks import build_amqp_address, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 
 # Every type, sorted by name: brokers sort headers, from 4.0 on always and before when a message dies.
 HEADERS: Table = (

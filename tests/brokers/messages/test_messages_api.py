@@ -15,9 +15,9 @@ from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
 from tests.brokers.messages.test_archive_interrupted import full_disk
 from tests.shell.api.conftest import assert_matches_openapi, check_problem
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import Shop, register_test_broker
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 Call = Callable[..., Any]

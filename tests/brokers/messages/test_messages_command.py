@@ -17,9 +17,9 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.peeking import PeekReport, peek_queue
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
-from tests.support.brokers import TestBroker
-from tests.support.messages import Shop, register_test_broker
-from tests.support.peeks import build_amqp_address
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.messages.peeks import build_amqp_address
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 Run = Callable[..., tuple[int, str, str]]

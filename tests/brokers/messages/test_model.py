@@ -35,10 +35,10 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import structs
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
-from tests.support.archive import read_body
 from tests.support.examples import scale_examples
-from tests.support.messages import enqueue_replay, run_job_inline
-from tests.support.model_broker import KilledError, ModelBroker, Queue, wait
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import enqueue_replay, run_job_inline
+from tests.support.simulated.model_broker import KilledError, ModelBroker, Queue, wait
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

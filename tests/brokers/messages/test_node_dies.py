@@ -22,7 +22,7 @@ from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
-from tests.support.messages import enqueue_replay, register_test_broker, replay
+from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]

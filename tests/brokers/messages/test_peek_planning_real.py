@@ -23,9 +23,15 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.dead_letters.deaths import find_message_origin, get_delivery_count
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, peek_with_plan, receive_unacked, string_field
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.peeks import (
+    build_amqp_address,
+    declare_and_fill,
+    peek_with_plan,
+    receive_unacked,
+    string_field,
+)
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.gate

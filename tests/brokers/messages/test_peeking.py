@@ -26,10 +26,10 @@ from brokers.rabbitmq.dead_letters.deaths import find_message_origin
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
-from tests.support.archive import put_back
-from tests.support.brokers import TestBroker
-from tests.support.messages import Shop, register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.messages.archive import put_back
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -16,8 +16,8 @@ from brokers.rabbitmq.amqp.fields import Decimal, Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json
 from brokers.rabbitmq.errors import NotFoundError
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = pytest.mark.gate
 

@@ -13,11 +13,11 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.management.structs import Queue
 from dashboard.accounts.audit import ActionRefusedError
-from tests.support.archive import put_back
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.messages import register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.messages.archive import put_back
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 
 FULL = {"x-max-length": 5}
 REFUSES = {**FULL, "x-overflow": "reject-publish"}

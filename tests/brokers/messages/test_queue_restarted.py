@@ -14,8 +14,8 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.registry.models import Broker
 from tests.brokers.messages.test_model import model  # noqa: F401 - a fixture
-from tests.support.messages import enqueue_replay, run_job_inline
-from tests.support.model_broker import ModelChannel, Queue
+from tests.support.messages.dead_letters import enqueue_replay, run_job_inline
+from tests.support.simulated.model_broker import ModelChannel, Queue
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -12,7 +12,7 @@ from brokers.messages.memory_budget import MemoryBudget, MemoryLimit
 from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.reader import Reader
 from brokers.rabbitmq.amqp.connection import connect
-from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, string_field
 
 
 @given(st.permutations(range(1, 8)), st.integers(0, 7), st.integers(1, 3))

@@ -11,7 +11,7 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import peek_and_group_messages
 from brokers.rabbitmq.amqp.connection import connect
 from tests.brokers.messages.test_amqp_client import build_amqp_address
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -13,8 +13,8 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.archive import put_back, read_body
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages.archive import put_back, read_body
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

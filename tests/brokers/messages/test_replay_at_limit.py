@@ -9,8 +9,8 @@ from brokers.messages.replay import mover, queue_pass
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
-from tests.support.archive import read_body
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -14,8 +14,8 @@ from brokers.messages.scans.selection import Selection, select_messages
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.messages.scans import scan_queue
 
 
 @pytest.mark.gate

@@ -13,7 +13,7 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.spec import Target
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -17,7 +17,7 @@ from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
 from tests.brokers.messages.test_replay import counts
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 

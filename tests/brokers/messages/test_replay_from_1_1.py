@@ -9,7 +9,7 @@ from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.spec import Target
 from brokers.messages.safety_copies import get_safety_copies
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 NOTE = "It may have been sent before: its queue gave it back after a connection or a broker had failed."

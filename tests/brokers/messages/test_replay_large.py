@@ -14,7 +14,7 @@ from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.rabbitmq.amqp.errors import build_close_error
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.messages import Shop, register_test_broker, replay
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 
 
 @pytest.mark.parametrize(("count", "outcome"), [(1, MessageOutcome.REFUSED), (2, MessageOutcome.DOUBT)])

@@ -7,7 +7,7 @@ from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import Spec, Target
 from brokers.messages.replay.target_probe import FreeSpace, TargetQueueInspector
-from tests.support.messages import RejectingConsumer, Shop, register_test_broker, replay
+from tests.support.messages.dead_letters import RejectingConsumer, Shop, register_test_broker, replay
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

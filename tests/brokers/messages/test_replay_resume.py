@@ -21,8 +21,8 @@ from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.archive import read_body
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

@@ -8,8 +8,8 @@ from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec, Target
 from brokers.messages.safety_copies import get_safety_copies
 from brokers.registry import services
-from tests.support.archive import read_body
-from tests.support.messages import Shop, register_test_broker, replay
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -16,8 +16,8 @@ from brokers.messages.peek_planning import (
     compute_delivery_limit,
 )
 from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
-from tests.support.brokers import TestBroker
-from tests.support.requeue_probe import MAX_REQUEUES, METHODS, RequeueProbe
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.traffic.requeue_probe import MAX_REQUEUES, METHODS, RequeueProbe
 
 pytestmark = pytest.mark.slow
 LIMIT = 3

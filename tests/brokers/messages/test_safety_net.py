@@ -14,10 +14,10 @@ from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from tests.support.archive import read_body
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

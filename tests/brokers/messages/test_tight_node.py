@@ -23,14 +23,14 @@ from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.pages.conftest import register_queue
 from tests.messages.pages.test_queue_page import build_queue_url
-from tests.support.archive import read_body
-from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
 from tests.support.builders import make_user
-from tests.support.messages import enqueue_replay, register_test_broker, replay
-from tests.support.own_broker import run_own_broker
-from tests.support.pages import Page, signed_in
-from tests.support.scans import scan_queue
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay
+from tests.support.messages.scans import scan_queue
+from tests.support.rabbitmq.broker_memory import NodeMemory, consume_positions, fill_queue
+from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]
 COUNT = 3000

@@ -10,7 +10,7 @@ from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test
 from brokers.registry.services import get_broker_endpoint
 from tests.brokers.messages.test_replay_failures import add_broker_with_own_user
-from tests.support.messages import Shop, replay
+from tests.support.messages.dead_letters import Shop, replay
 
 
 @pytest.mark.slow

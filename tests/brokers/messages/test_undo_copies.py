@@ -19,7 +19,7 @@ from brokers.messages.replay.spec import Target
 from brokers.messages.undo.copies import iter_undo_copies
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import start_undo_put_back
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 

@@ -17,10 +17,10 @@ from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.registry.details import QueueDetail
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.brokers.messages.test_peeking import register_queue
-from tests.support.archive import read_body
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 

@@ -20,7 +20,7 @@ from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry import services, slots
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 Poll = Callable[[Broker], poll.PollOutcome]
 DETAILS: dict[Kind, type[msgspec.Struct]] = {

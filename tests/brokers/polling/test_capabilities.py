@@ -29,9 +29,9 @@ from brokers.polling.responses.types import NodeReport
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.waiting import wait_until
 
 # Some tests start their own nodes.

@@ -16,8 +16,8 @@ from brokers.rabbitmq.management.channels import ChannelInfo, ChannelStats, Conn
 from brokers.rabbitmq.management.structs import Consumer, QueueRef
 from brokers.registry.slots import ObjectName
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot, register
-from tests.support.brokers import TestBroker
-from tests.support.wire import RawAmqpClient
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.traffic.wire import RawAmqpClient
 
 FIGURES = {"prefetch", "capacity", "message_bytes", "memory", "unconfirmed"}
 

@@ -14,7 +14,7 @@ from brokers.polling.outcome import PollOutcome
 from brokers.polling.state import BrokerState, Condition, get_broker_state
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 YEAR_MS = 365 * 86_400_000

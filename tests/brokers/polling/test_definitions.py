@@ -16,9 +16,15 @@ from brokers.rabbitmq.http.client import Limits
 from brokers.registry import connections, services
 from brokers.registry.models import Broker, BrokerObject
 from tests.brokers.polling.conftest import Poll, get_gone_ms, load_detail, load_directory, load_latest_snapshot
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.misbehaving import Behaviour, misbehaving_server, never_respond, respond_with, route_by_path
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import (
+    Behaviour,
+    misbehaving_server,
+    never_respond,
+    respond_with,
+    route_by_path,
+)
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

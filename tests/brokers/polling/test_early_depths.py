@@ -26,8 +26,8 @@ from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.shell.live.snapshot_watcher import DatabaseState, find_changed_brokers, read_database_state
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, register
-from tests.support.before_prometheus import PrometheusProxy, run_prometheus_proxy
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.prometheus_proxy import PrometheusProxy, run_prometheus_proxy
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.gate]

@@ -19,7 +19,7 @@ from brokers.polling.snapshot.events import (
 )
 from tests.brokers.polling.conftest import Poll
 from tests.support.builders import make_broker
-from tests.support.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
 
 UP, DOWN = PolledNode(running=True), PolledNode(running=False)
 ALARMED = PolledNode(running=True, memory_alarm=True)

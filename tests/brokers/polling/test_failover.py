@@ -13,7 +13,7 @@ from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import get_unreachable_status
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
 
 pytestmark = pytest.mark.django_db(transaction=True)
 ONE, TWO, THREE = "one@localhost", "two@localhost", "three@localhost"

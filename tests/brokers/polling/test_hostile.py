@@ -24,10 +24,10 @@ from brokers.polling.responses.families import PLAIN_NAMES
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.misbehaving import (
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.simulated.misbehaving import (
     Behaviour,
     MisbehavingServer,
     Request,
@@ -38,7 +38,7 @@ from tests.support.misbehaving import (
     respond_with,
     route_by_path,
 )
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -23,10 +23,10 @@ from brokers.rabbitmq.http.client import Limits
 from brokers.registry import connections
 from brokers.registry.models import Broker
 from dashboard.schedule import DEFINITIONS, POLL
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.misbehaving import (
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.simulated.misbehaving import (
     Behaviour,
     flood_without_length,
     misbehaving_server,

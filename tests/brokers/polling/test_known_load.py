@@ -14,10 +14,10 @@ from brokers.polling import poll
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, register
-from tests.support.brokers import TestBroker
-from tests.support.counted import CounterTotals, find_count_mismatches
-from tests.support.known_load import KnownLoad, Sums, run_load_in_background
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.traffic.counter_totals import CounterTotals, find_count_mismatches
+from tests.support.traffic.known_load import KnownLoad, Sums, run_load_in_background
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]

@@ -14,7 +14,7 @@ from brokers.polling.pacing.definitions_refresh import DefinitionsFingerprint, R
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
-from tests.support.played_cluster import SimulatedCluster, simulated_cluster
+from tests.support.simulated.cluster import SimulatedCluster, simulated_cluster
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 ONE, TWO, THREE = "one@localhost", "two@localhost", "three@localhost"

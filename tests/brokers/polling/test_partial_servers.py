@@ -19,8 +19,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker, make_user
-from tests.support.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
-from tests.support.pages import read_html
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

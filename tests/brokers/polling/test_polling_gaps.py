@@ -12,8 +12,8 @@ from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.brokers.polling.conftest import Poll
 from tests.support.builders import make_broker
-from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with, route_by_path
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

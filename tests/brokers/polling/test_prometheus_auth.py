@@ -17,12 +17,12 @@ from brokers.registry import services
 from brokers.registry.models import Broker
 from dashboard.cluster.actions.connection_test import run_connection_test_with_deadline
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot
-from tests.support.before_prometheus import PrometheusProxy, run_prometheus_proxy
-from tests.support.brokers import TestBroker
-from tests.support.certificates import CertificatePair, make_certificate, make_server_context
-from tests.support.local_cluster import LocalCluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.servers.certificates import CertificatePair, make_certificate, make_server_context
+from tests.support.servers.prometheus_proxy import PrometheusProxy, run_prometheus_proxy
 
-pytest_plugins = ["tests.support.local_cluster"]
+pytest_plugins = ["tests.support.rabbitmq.local_cluster"]
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]
 

@@ -16,7 +16,7 @@ from brokers.polling.responses import costs
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
-from tests.support.played_cluster import PLUGINS, SimulatedCluster, simulated_cluster
+from tests.support.simulated.cluster import PLUGINS, SimulatedCluster, simulated_cluster
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 ONE, TWO, THREE = "one@localhost", "two@localhost", "three@localhost"

@@ -9,7 +9,7 @@ from brokers.polling.models import PollState
 from brokers.polling.snapshot.labels import count_polled_objects, get_label_cache
 from tests.brokers.polling.conftest import load_latest_snapshot
 from tests.support.builders import make_broker
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 PODS = [f"cache.web-7d9f8c6b5d-xkqz{letter}" for letter in "bcdf"]

@@ -17,7 +17,7 @@ from brokers.registry.models import Broker
 from brokers.registry.settings import load_broker_settings
 from tests.brokers.polling.conftest import Poll, get_gone_ms, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
-from tests.support.played_cluster import SimulatedCluster, SimulatedNode, simulated_cluster
+from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode, simulated_cluster
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 NODE = "rabbit@localhost"

@@ -27,12 +27,12 @@ from brokers.registry.services import get_broker_endpoint
 from dashboard.demo.local_rabbitmq import reserve_free_ports
 from dashboard.install.checks.broker_check import check_brokers
 from tests.brokers.polling.conftest import Poll, load_directory, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.own_broker import OwnBroker
-from tests.support.played_cluster import SimulatedCluster, simulated_cluster
-from tests.support.port_forward import port_forward
-from tests.support.rabbitmq_node import read_node
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.node import read_node
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.servers.port_forward import port_forward
+from tests.support.simulated.cluster import SimulatedCluster, simulated_cluster
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

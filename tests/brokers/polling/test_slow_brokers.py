@@ -21,10 +21,10 @@ from brokers.rabbitmq.http.client import Limits
 from brokers.registry import connections
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, register
-from tests.support.before_prometheus import run_prometheus_proxy
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.misbehaving import (
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.prometheus_proxy import run_prometheus_proxy
+from tests.support.simulated.misbehaving import (
     Behaviour,
     Request,
     ServerConnection,

@@ -13,10 +13,10 @@ from brokers.polling.responses import streams
 from brokers.rabbitmq.management.decoding import decode_list
 from brokers.rabbitmq.management.streams import StreamConsumer
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
-from tests.support.stream_reader import stalled_stream
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
+from tests.support.traffic.stream_reader import stalled_stream
 
 
 def make_consumers_body(**fields: object) -> bytes:

@@ -20,8 +20,8 @@ from brokers.polling import poll
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot, register
-from tests.support.brokers import TestBroker
-from tests.support.local_cluster import LocalCluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]

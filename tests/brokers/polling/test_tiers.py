@@ -19,10 +19,10 @@ from brokers.polling.responses.costs import decode_costs
 from brokers.polling.state import Condition, get_broker_state
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot, register
-from tests.support.before_prometheus import run_prometheus_proxy
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.misbehaving import misbehaving_server, respond_with, route_by_path
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.prometheus_proxy import run_prometheus_proxy
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with, route_by_path
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -12,7 +12,7 @@ from brokers.polling.fetching.capability_cache import decode_capabilities
 from brokers.polling.models import PollState
 from brokers.polling.pacing.poll_schedule import RETRY_LONGEST_MS
 from tests.support.builders import make_broker
-from tests.support.misbehaving import (
+from tests.support.simulated.misbehaving import (
     Behaviour,
     Request,
     ServerConnection,

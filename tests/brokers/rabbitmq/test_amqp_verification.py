@@ -27,12 +27,12 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import NotFoundError, UnreachableError
 from brokers.rabbitmq.http import deadline_sockets
 from dashboard.demo.local_rabbitmq import LocalRabbitMQ, is_broker_responding
-from tests.support.brokers import TestBroker
-from tests.support.local_cluster import LocalCluster
-from tests.support.misbehaving import misbehaving_server, route_by_path
-from tests.support.misbehaving import respond_with as responds
-from tests.support.peeks import build_amqp_address, declare_and_fill
-from tests.support.port_forward import port_forward
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.servers.port_forward import port_forward
+from tests.support.simulated.misbehaving import misbehaving_server, route_by_path
+from tests.support.simulated.misbehaving import respond_with as responds
 from tests.support.waiting import wait_until
 
 NewUser = Callable[[str, str], str]

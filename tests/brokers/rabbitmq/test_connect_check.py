@@ -10,10 +10,10 @@ from brokers.rabbitmq.connect import check
 from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import build_grant_command
-from tests.support import misbehaving as server
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.misbehaving import Behaviour, MisbehavingServer, misbehaving_server, route_by_path
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated import misbehaving as server
+from tests.support.simulated.misbehaving import Behaviour, MisbehavingServer, misbehaving_server, route_by_path
 
 ORDER = ["DNS", "TCP", "TLS", "Sign-in", "Permissions", "Plugins", "Prometheus", "AMQP"]
 NODE = "rabbit@one"

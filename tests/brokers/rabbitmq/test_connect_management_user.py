@@ -20,7 +20,7 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Listener, Overview
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 @pytest.fixture

@@ -20,8 +20,8 @@ from brokers.rabbitmq.dead_letters.queues import (
 from brokers.rabbitmq.management.structs import Binding, Exchange
 from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def exchange(name: str, kind: str = "direct") -> Exchange:

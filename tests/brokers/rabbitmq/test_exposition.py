@@ -15,9 +15,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.exposition import ExpositionError, TruncatedExpositionError
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = pytest.mark.gate
 

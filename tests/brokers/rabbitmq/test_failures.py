@@ -25,9 +25,9 @@ from brokers.rabbitmq.errors import (
 from brokers.rabbitmq.http import deadline_sockets
 from brokers.rabbitmq.http.client import Client, Limits
 from brokers.rabbitmq.management.client import Management
-from tests.support import misbehaving as server
 from tests.support.cases import all_cases
-from tests.support.misbehaving import Behaviour, misbehaving_server, route_by_path
+from tests.support.simulated import misbehaving as server
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, route_by_path
 
 PASSWORD = "kept-to-itself-77"
 PATIENT = Limits(connect=10, read=10, total=20, max_bytes=1 << 20)

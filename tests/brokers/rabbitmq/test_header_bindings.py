@@ -11,8 +11,8 @@ from brokers.rabbitmq.amqp.fields import Decimal, Field, Table, encode_table
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.management.structs import Binding, Exchange
 from brokers.rabbitmq.routing.simulation import Router
-from tests.support.brokers import TestBroker
-from tests.support.peeks import build_amqp_address
+from tests.support.messages.peeks import build_amqp_address
+from tests.support.rabbitmq.brokers import TestBroker
 
 _BIND, _BIND_OK = 0x00320014, 0x00320015
 _DECLARE, _DECLARE_OK = 0x0028000A, 0x0028000B

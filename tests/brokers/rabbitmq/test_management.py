@@ -16,8 +16,8 @@ from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client, Limits, RequestStats
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Queue
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 pytestmark = pytest.mark.gate
 

@@ -37,11 +37,11 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.topology import actions as retries
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import Shop, replay
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import Shop, replay
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 AddBroker = Callable[[PermissionLevel], Broker]

@@ -18,8 +18,8 @@ from brokers.rabbitmq.policies.policy import (
     get_effective_settings,
     merge_policy_definitions,
 )
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def policy(name: str = "p", pattern: str = ".*", priority: int = 0, apply_to: str = "queues", **keys: Any) -> Policy:

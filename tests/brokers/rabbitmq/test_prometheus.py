@@ -8,10 +8,10 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http.client import Client, Limits, RequestStats
 from brokers.rabbitmq.prometheus.client import Identity, Prometheus, build_metrics_url, identify_nodes
-from tests.support import misbehaving as server
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.misbehaving import Behaviour, misbehaving_server, route_by_path
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated import misbehaving as server
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, route_by_path
 
 LIMITS = Limits(connect=10, read=10, total=20, max_bytes=1 << 20)
 IMPATIENT = Limits(connect=0.5, read=0.5, total=0.8, max_bytes=1 << 20)

@@ -24,7 +24,7 @@ from brokers.rabbitmq.routing.keys import (
     parse_topic_binding_key,
 )
 from brokers.rabbitmq.routing.simulation import Router
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 WORDS = st.sampled_from(["a", "b", "", "x y"])
 KEYS = st.lists(WORDS, min_size=1, max_size=5).map(".".join)

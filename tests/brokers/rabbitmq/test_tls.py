@@ -15,10 +15,10 @@ from brokers.rabbitmq.errors import BadEndpointError, BrokerError, ErrorKind
 from brokers.rabbitmq.http import tls
 from brokers.rabbitmq.http.client import Limits
 from brokers.rabbitmq.management.client import Management
-from tests.support import misbehaving as server
 from tests.support.cases import all_cases
-from tests.support.certificates import CertificatePair, make_certificate, make_server_context
-from tests.support.misbehaving import misbehaving_server
+from tests.support.servers.certificates import CertificatePair, make_certificate, make_server_context
+from tests.support.simulated import misbehaving as server
+from tests.support.simulated.misbehaving import misbehaving_server
 
 LIMITS = Limits(connect=3, read=3, total=4)
 AUTHORITY = make_certificate("Burrow Test CA", authority=True)

@@ -13,11 +13,11 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http.wrong_port import diagnose_wrong_protocol
 from brokers.rabbitmq.management.client import Management
-from tests.support import misbehaving as server
-from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.misbehaving import Behaviour, misbehaving_server, route_by_path
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.simulated import misbehaving as server
+from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, route_by_path
 
 pytestmark = pytest.mark.gate
 

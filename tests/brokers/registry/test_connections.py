@@ -13,8 +13,8 @@ from brokers.rabbitmq.management.structs import Listener, Overview
 from brokers.registry import connections
 from brokers.registry.credentials import Secrets, encrypt_secrets
 from brokers.registry.models import Broker
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 ON_EVERY = "::"
 

@@ -14,7 +14,7 @@ from brokers.registry.credentials import SECRETS, Secrets, decrypt_secrets
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput, build_endpoint, load_broker_settings
 from dashboard.cluster.api.broker_schemas import BrokerChange, Settings
-from tests.support.certificates import make_certificate
+from tests.support.servers.certificates import make_certificate
 
 PAIR = make_certificate("warren")
 # Every setting has a non-default value.

@@ -33,7 +33,7 @@ from dashboard.shell.live.snapshot_watcher import DASHBOARDS, DatabaseState, fin
 from dashboard.shell.live.topics import TOPICS
 from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 MINE, SECRET = "s=ready:queue:1:mine:orders", "s=ready:queue:1:secret-vhost:secret-queue"

@@ -9,9 +9,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
 from tests.support.builders import PASSWORD
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 TITLES = "[data-panel] h2"

@@ -24,8 +24,8 @@ from dashboard.shell.live.topics import TOPICS
 from tests.charts.dashboards.test_dashboards import MINE, apply, read_live, store
 from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
-from tests.support.pages import signed_in
+from tests.support.warren.detectors import detect_problems
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 SUM = "sum=ready:queue:*:name=orders*"

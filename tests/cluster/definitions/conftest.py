@@ -20,10 +20,10 @@ from brokers.rabbitmq.definitions.sections import to_canonical_json
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from tests.shell.api.conftest import Api, make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import Page, read_html, signed_in
 
 PASSWORD = "app-Passw0rd-1"
 

@@ -12,8 +12,8 @@ from brokers.core.clock import DAY_MS, now_ms
 from brokers.topology import definition_backups, definition_uploads
 from brokers.topology.models import DefinitionsCopy
 from tests.brokers.polling.conftest import register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 @pytest.mark.django_db(transaction=True)

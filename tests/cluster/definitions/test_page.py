@@ -14,8 +14,8 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.cluster.actions import definitions
 from tests.cluster.definitions.conftest import PASSWORD, post, queue_names, run_jobs, submit, upload, with_queues
 from tests.support.builders import make_broker, make_user
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, read_html, signed_in
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.warren.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

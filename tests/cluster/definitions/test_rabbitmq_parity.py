@@ -22,7 +22,7 @@ from tests.cluster.definitions.conftest import (
     whole_broker_file,
     with_queues,
 )
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -16,7 +16,7 @@ from brokers.registry.details import ExchangeDetail
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 
 @pytest.mark.django_db

@@ -7,11 +7,11 @@ import pytest
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import register_test_broker
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -16,7 +16,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.cluster.queries.nodes.exchanges import EXCHANGES_SHOWN, build_column_headers, build_exchange_table
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert('x')</script>"

@@ -12,8 +12,8 @@ from brokers.registry.details import NodeDetail
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, signed_in
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

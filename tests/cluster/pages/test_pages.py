@@ -15,7 +15,7 @@ from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 HOSTILE = "<script>alert('x')</script>\"%2F../\u202eabc\n😀"

@@ -15,7 +15,7 @@ from brokers.polling.responses.costs import PollCosts, RequestCost, encode_costs
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.collector.broker_polling import build_polling_interval_rows, build_polling_summary
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 NOW_MS = 1_800_000_000_000
 READ = LastFetches(

@@ -22,7 +22,7 @@ from dashboard.cluster.forms.retention import RetentionForm
 from dashboard.cluster.queries.retention import FIELDS, build_retention_plan
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 # Audited actions commit their intent first, so these tests need real transactions.
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.browser
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import requests
 
-from tests.support import misbehaving
-from tests.support.certificates import make_certificate
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.servers.certificates import make_certificate
+from tests.support.simulated import misbehaving
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 PASSWORD = "s3cret-password-6a1f"
 TYPED = "s3cret-mistyped-90cc"

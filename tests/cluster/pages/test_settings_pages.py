@@ -8,11 +8,11 @@ from django.test import Client
 from brokers.registry.credentials import decrypt_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
-from tests.support import misbehaving
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, read_html
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated import misbehaving
+from tests.support.simulated.cluster import simulated_cluster
+from tests.support.warren.pages import Page, read_html
 
 # Audited actions commit their intent first, so these tests need real transactions.
 pytestmark = pytest.mark.django_db(transaction=True)

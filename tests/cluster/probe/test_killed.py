@@ -8,7 +8,7 @@ import pytest
 
 from brokers.cluster.probe import flow
 from brokers.registry.connections import get_amqp_address
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]

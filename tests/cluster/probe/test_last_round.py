@@ -11,7 +11,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.steps.snapshot import _add_probe_metrics
 from dashboard.accounts.models import Role
 from tests.support.builders import append_snapshot, make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

@@ -16,7 +16,7 @@ from brokers.registry.connections import get_amqp_address, get_http_clients
 from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]

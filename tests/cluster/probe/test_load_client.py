@@ -17,8 +17,8 @@ from brokers.cluster.probe.load import client
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.cluster.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -22,9 +22,9 @@ from brokers.registry.settings import BrokerInput
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -14,8 +14,8 @@ from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.rabbitmq.amqp.address import build_address_from_url, parse_host_and_port
 from brokers.registry.services import get_broker_endpoint
-from tests.support.certificates import make_certificate, make_server_context
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.servers.certificates import make_certificate, make_server_context
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pika
 
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 QUEUES: dict[str, dict[str, Any]] = {
     "plain": {},

@@ -14,8 +14,8 @@ from dashboard.accounts.models import Role
 from dashboard.cluster.queries.readiness import report
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import read_html, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 FRAGMENT = {"HX-Request": "true"}

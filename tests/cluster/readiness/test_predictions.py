@@ -15,10 +15,10 @@ import requests
 from dashboard.accounts.models import Role
 from tests.cluster.readiness.legacy import CLIENTS, connect_client, declare_objects
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import run_own_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import run_own_broker
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 VHOST = "legacy"

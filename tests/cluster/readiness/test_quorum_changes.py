@@ -10,8 +10,8 @@ from brokers.cluster.readiness.checks import find_affected_objects
 from brokers.cluster.readiness.inventory import read_inventory
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.management.client import Management
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import run_own_broker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow

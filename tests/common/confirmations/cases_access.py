@@ -19,7 +19,7 @@ from dashboard.common.confirmations.preview import DestructiveAction
 from tests.common.confirmations.cases_messages import Previewed, number_after, press, preview_of
 from tests.common.confirmations.cases_operations import CLIENT, client_case
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.support.pages import Page
+from tests.support.warren.pages import Page
 
 
 def build_delete_vhost_edits(scene: Scene) -> list[dict[str, str]]:

@@ -22,9 +22,9 @@ from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
 from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
 from dashboard.management.commands.replay import Command
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.support.messages import run_job_inline
-from tests.support.pages import Page
+from tests.support.messages.dead_letters import run_job_inline
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page
 
 Previewed = tuple[int, Callable[[], object]]
 

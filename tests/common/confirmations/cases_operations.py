@@ -14,9 +14,9 @@ from brokers.jobs.models import LIVE, Job
 from dashboard.common.confirmations.preview import DestructiveAction
 from dashboard.operations.actions import step_report
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.support.messages import run_job_inline
-from tests.support.pages import Page
+from tests.support.messages.dead_letters import run_job_inline
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page
 
 LIMIT = {"pattern": f"^{QUEUE}$", "apply-to": "queues", "priority": 1, "definition": {"max-length": 2}}
 NO_LIMIT = {**LIMIT, "priority": 2, "definition": {"max-length": 1000}}

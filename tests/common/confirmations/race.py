@@ -11,7 +11,7 @@ from django.test import Client
 from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import DestructiveAction
 from tests.shell.api.conftest import Api
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 QUEUE = "orders"
 

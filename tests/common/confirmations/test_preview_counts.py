@@ -24,10 +24,10 @@ from dashboard.operations.queries.losses import count_messages_at_risk, count_me
 from dashboard.operations.queries.queue_counter import QueueCounter
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user, snapshot_queue
-from tests.support.dashboard_server import free_port
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import free_port
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 DELETE = OPERATIONS["queue.delete"]

@@ -13,9 +13,9 @@ from dashboard.common.confirmations.preview import DestructiveAction
 from tests.common.confirmations.race import QUEUE, Scene
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import signed_in
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 CASES = [

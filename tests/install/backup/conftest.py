@@ -18,7 +18,7 @@ from dashboard.install.backup.databases import open_temporary_connection
 from dashboard.install.backup.rows import create_tables
 from tests.install.backup.commands import add_user, make_key
 from tests.install.backup.filling import fill
-from tests.support.dashboard_server import copy_migrated_database
+from tests.support.warren.dashboard_server import copy_migrated_database
 
 Place = Callable[[str], AbstractContextManager[Any]]
 

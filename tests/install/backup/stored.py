@@ -12,7 +12,7 @@ from brokers.messages.models import ArchiveSegment, Place
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
-from tests.support.archive import read_body
+from tests.support.messages.archive import read_body
 
 
 def store(broker: Broker, *bodies: str, place: Place = Place.HERE) -> list[int]:

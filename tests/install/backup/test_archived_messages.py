@@ -17,8 +17,8 @@ from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.restore import move_to_postgresql, restore_backup_from_file
 from tests.install.backup.conftest import use_database
-from tests.support.archive import read_body
-from tests.support.postgres import Postgres
+from tests.support.messages.archive import read_body
+from tests.support.servers.postgres import Postgres
 
 pytestmark = pytest.mark.slow
 

@@ -27,7 +27,7 @@ from dashboard.install.preparation import list_unapplied_migrations
 from tests.install.backup.commands import dump_database, make_key, run, store_secrets
 from tests.install.backup.conftest import on_both_engines
 from tests.releases.sample.encrypted import read_encrypted_values, write_stored_messages
-from tests.support.postgres import Postgres
+from tests.support.servers.postgres import Postgres
 
 OLD, NEW = make_key(), make_key()
 

@@ -20,7 +20,7 @@ from dashboard.install.backup.restore import move_to_postgresql, restore_backup_
 from dashboard.install.supervisor.start_checks import CannotStartError, lock_data_folder
 from tests.install.backup.conftest import use_database
 from tests.install.backup.filling import dump_tables
-from tests.support.postgres import Postgres
+from tests.support.servers.postgres import Postgres
 
 pytestmark = pytest.mark.slow
 

@@ -22,7 +22,7 @@ from dashboard.install.backup.models import RolledBackAccess
 from tests.install.backup.commands import add_user, create_token, is_accepted, run, store_secrets
 from tests.install.backup.conftest import on_both_engines, use_database
 from tests.support.builders import make_broker
-from tests.support.postgres import Postgres
+from tests.support.servers.postgres import Postgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("database")]
 

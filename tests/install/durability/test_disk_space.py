@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.collector.page import describe_collector_status
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 NOW = 1_800_000_000_000
 MIB = 2**20

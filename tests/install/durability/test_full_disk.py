@@ -17,12 +17,12 @@ import requests
 from brokers.core.clock import now_ms
 from brokers.metrics.series.codec import decode_snapshot
 from brokers.polling.state import Condition
-from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, wait_for_condition
-from tests.support.dashboard_server import DashboardServer, sign_in
-from tests.support.downloads import skip_unavailable
-from tests.support.postgres import Postgres
+from tests.support.installs.downloads import skip_unavailable
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.postgres import Postgres
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.stored_data import list_snapshot_times, wait_for_condition
 
 SIZE_MIB = 192
 

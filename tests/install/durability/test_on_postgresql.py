@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import requests
 
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, sign_in
-from tests.support.postgres import Postgres
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.postgres import Postgres
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 _ROOT = Path(__file__).resolve().parents[3]
 # Tests that use the database and need no broker.

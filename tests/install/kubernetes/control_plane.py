@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from dashboard.demo.local_rabbitmq import reserve_free_ports
-from tests.support import conda
+from tests.support.installs import conda
 from tests.support.waiting import wait_until
 
 PACKAGES = ("kubernetes-helm=4.2", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")

@@ -19,8 +19,8 @@ from brokers.registry.services import load_broker_settings
 from dashboard.core.config.settings_catalog import VARIABLES
 from tests.install.kubernetes.control_plane import PACKAGES, Tools, control_plane
 from tests.install.separate_processes import manage, run_python
-from tests.support import conda
-from tests.support.downloads import UnavailableError, skip_unavailable
+from tests.support.installs import conda
+from tests.support.installs.downloads import UnavailableError, skip_unavailable
 
 pytestmark = pytest.mark.slow
 

@@ -12,10 +12,10 @@ import requests
 
 from brokers.core.clock import now_ms
 from brokers.polling.state import Condition
-from tests.support.brokers import TestBroker
-from tests.support.collected import list_snapshot_times, read_poll_facts, wait_for_condition
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.stored_data import list_snapshot_times, read_poll_facts, wait_for_condition
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(420)]
 

@@ -9,9 +9,9 @@ from playwright.sync_api import Page
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
-from tests.support.brokers import TestBroker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def test_broker_fixture_provides_a_real_broker(broker: TestBroker, vhost: str, amqp: pika.BlockingConnection) -> None:

@@ -10,11 +10,11 @@ import psutil
 import pytest
 
 from dashboard.common.process_checks import probe_results
-from tests.support.dashboard_server import DashboardServer, free_port
-from tests.support.postgres import Postgres, make_cluster
-from tests.support.processes import list_process_tree
-from tests.support.services import plain_redis
+from tests.support.servers.postgres import Postgres, make_cluster
+from tests.support.servers.services import plain_redis
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, free_port
+from tests.support.warren.processes import list_process_tree
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(900)]
 

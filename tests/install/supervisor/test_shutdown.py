@@ -8,11 +8,11 @@ from collections.abc import Callable
 import pytest
 
 from brokers.polling.state import Condition
-from tests.support.brokers import TestBroker
-from tests.support.collected import wait_for_condition
-from tests.support.dashboard_server import DashboardServer
-from tests.support.processes import is_process_alive, list_process_tree
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer
+from tests.support.warren.processes import is_process_alive, list_process_tree
+from tests.support.warren.stored_data import wait_for_condition
 
 pytestmark = pytest.mark.timeout(420)
 

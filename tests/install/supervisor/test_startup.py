@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from brokers.polling.state import Condition
-from tests.support.brokers import TestBroker
-from tests.support.collected import read_poll_facts, wait_for_condition
-from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer, sign_in, start_dashboard
+from tests.support.warren.stored_data import read_poll_facts, wait_for_condition
 
 pytestmark = [pytest.mark.gate, pytest.mark.timeout(420)]
 NOT_A_KEY = "not-a-key"

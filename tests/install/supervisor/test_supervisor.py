@@ -19,8 +19,8 @@ import pytest
 from dashboard.install.supervisor.children import LONGEST_WAIT_S, compute_restart_delay
 from dashboard.install.supervisor.plan import Child, ProcessPlan, write_plan_to_pipe
 from dashboard.install.supervisor.processes import get_local_url
-from tests.support.processes import is_process_alive, list_process_tree
 from tests.support.waiting import wait_until
+from tests.support.warren.processes import is_process_alive, list_process_tree
 
 ROOT = Path(__file__).resolve().parents[3]
 SLEEPS = "import time; print('here', flush=True); time.sleep(600)"

@@ -16,7 +16,7 @@ import pytest
 from dashboard.install.supervisor.loop import Supervisor
 from dashboard.install.supervisor.output import Log
 from dashboard.install.supervisor.plan import Child, ProcessPlan
-from tests.support.misbehaving import Request, ServerConnection, misbehaving_server, respond_with
+from tests.support.simulated.misbehaving import Request, ServerConnection, misbehaving_server, respond_with
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -12,8 +12,8 @@ import requests
 
 from dashboard.core.config.data_folder import BASE_DIR
 from tests.messages.replays.conftest import shop
-from tests.support.dashboard_server import start_dashboard
-from tests.support.postgres import make_cluster
+from tests.support.servers.postgres import make_cluster
+from tests.support.warren.dashboard_server import start_dashboard
 
 __all__ = ["shop"]
 

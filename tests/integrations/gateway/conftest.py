@@ -10,7 +10,7 @@ import pytest
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 @pytest.fixture

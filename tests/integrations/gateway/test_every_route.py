@@ -13,7 +13,7 @@ from dashboard.accounts.models import Grant, Permission, Role
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement, find_route
 from dashboard.integrations.gateway.views import gateway_view
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 

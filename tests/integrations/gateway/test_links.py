@@ -9,9 +9,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 PLUGINS = ("rabbitmq_shovel_management", "rabbitmq_federation_management")

@@ -16,8 +16,8 @@ from dashboard.accounts.rights import load_rights
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement
 from dashboard.operations.actions import operations
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
 

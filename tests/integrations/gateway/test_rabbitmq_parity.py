@@ -13,8 +13,8 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.integrations.gateway import views
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.stream_reader import stalled_stream
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.traffic.stream_reader import stalled_stream
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from tests.support.downloads import skip_unavailable
+from tests.support.installs.downloads import skip_unavailable
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -9,7 +9,7 @@ from dashboard.accounts.models import AuditEntry, Permission, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
 from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
-from tests.support.messages import Shop, register_test_broker
+from tests.support.messages.dead_letters import Shop, register_test_broker
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
 

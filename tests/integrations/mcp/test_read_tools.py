@@ -27,10 +27,10 @@ from dashboard.operations.actions import operations
 from tests.alerts.histories import make_rule
 from tests.brokers.polling.conftest import Poll, read, register, tick
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
-from tests.support.brokers import TestBroker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.played_cluster import simulated_cluster
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.cluster import simulated_cluster
 
 __all__ = ["read", "tick"]
 

@@ -19,8 +19,8 @@ from brokers.polling.claims import PollType, claim_poll
 from brokers.polling.definitions.refresh import refresh_definitions
 from brokers.polling.models import PollState
 from brokers.polling.poll import poll_broker_and_log_errors
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker, run_job_inline
+from tests.support.messages.dead_letters import register_test_broker, run_job_inline
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 

@@ -26,8 +26,8 @@ from dashboard.accounts.audit import ActionRefusedError, get_startup_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.messages.actions.messages import archive_messages
 from tests.messages.auto_scans.site import build_body
-from tests.support.collecting import collect_now, confirm_collecting
-from tests.support.messages import enqueue_replay, register_test_broker, replay
+from tests.support.messages.collecting import collect_now, confirm_collecting
+from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow

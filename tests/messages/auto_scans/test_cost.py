@@ -8,9 +8,9 @@ import pytest
 from brokers.messages.auto_scans import budget
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from tests.messages.auto_scans.site import Site
-from tests.support.broker_memory import NodeMemory
-from tests.support.messages import run_job_inline
-from tests.support.own_broker import OwnBroker
+from tests.support.messages.dead_letters import run_job_inline
+from tests.support.rabbitmq.broker_memory import NodeMemory
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SCANS = 4

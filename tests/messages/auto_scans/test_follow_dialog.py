@@ -13,9 +13,9 @@ from dashboard.messages.queries.auto_scans import build_follow_url
 from tests.messages.pages.test_queue_page import client_of
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.collecting import collect_now
-from tests.support.messages import register_test_broker, run_job_inline
-from tests.support.pages import Page
+from tests.support.messages.collecting import collect_now
+from tests.support.messages.dead_letters import register_test_broker, run_job_inline
+from tests.support.warren.pages import Page
 
 QUEUE = "orders[1].dlq"
 RULES = "/automatic-scans/rules"

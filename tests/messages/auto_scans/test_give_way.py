@@ -26,7 +26,7 @@ from dashboard.operations.queries.losses import count_messages_at_risk
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
-from tests.support.messages import replay, run_job_inline
+from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import PollType, claim_poll
 from brokers.polling.poll import poll_broker_and_log_errors
 from tests.messages.auto_scans.site import Site
-from tests.support.messages import run_job_inline
+from tests.support.messages.dead_letters import run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

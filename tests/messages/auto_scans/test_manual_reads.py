@@ -14,7 +14,7 @@ from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.queue_read import read_queue
 from tests.messages.auto_scans.site import Site
-from tests.support.messages import replay
+from tests.support.messages.dead_letters import replay
 
 pytestmark = pytest.mark.slow
 

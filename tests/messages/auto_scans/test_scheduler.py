@@ -11,7 +11,7 @@ from brokers.messages.auto_scans.due_check import list_due_broker_ids
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
 from dashboard.accounts.models import AuditEntry
 from tests.messages.auto_scans.site import Site
-from tests.support.messages import enqueue_replay, run_job_inline
+from tests.support.messages.dead_letters import enqueue_replay, run_job_inline
 
 pytestmark = pytest.mark.slow
 

@@ -32,7 +32,7 @@ from tests.brokers.findings.test_failure_states import fail
 from tests.brokers.findings.worked_queue import Workload, iter_polls
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 

@@ -16,11 +16,11 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.browser import sign_in_page
-from tests.support.messages import Shop
-from tests.support.outcomes import Application
-from tests.support.scans import generate_spring_failures
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.outcomes import Application
+from tests.support.messages.scans import generate_spring_failures
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(1200)]
 

@@ -30,9 +30,9 @@ from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollec
 from tests.integrations.mcp.test_acting_tools import extract_confirmation_code, set_caller
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
-from tests.support.messages import Shop, register_test_broker
-from tests.support.pages import Page, signed_in
-from tests.support.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 

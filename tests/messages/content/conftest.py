@@ -13,9 +13,9 @@ from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from tests.messages.pages.conftest import here
 from tests.shell.api.conftest import assert_matches_openapi
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import Shop
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
 
 __all__ = ["here"]
 

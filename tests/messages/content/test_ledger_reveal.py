@@ -15,8 +15,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Permission, Role
 from tests.messages.content.test_planted_secret import make_operator
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import Shop, replay
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import Shop, replay
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 

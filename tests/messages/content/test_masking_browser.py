@@ -11,10 +11,10 @@ from playwright.sync_api import Page, expect
 from tests.messages.content.samples import PROTO_FILES, encode_protobuf_order
 from tests.messages.pages.test_browser import add_broker
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.dashboard_server import DashboardServer
-from tests.support.messages import Shop
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.browser
 

@@ -42,9 +42,9 @@ from dashboard.messages.queries.replays.dry_run import DryRunSummary, SkippedMes
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import AVRO_FILES, build_descriptor_set, encode_avro_invoice, encode_protobuf_order
 from tests.support.builders import make_user
-from tests.support.messages import Shop, replay, run_job_inline
-from tests.support.pages import Page, signed_in
-from tests.support.scans import run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop, replay, run_job_inline
+from tests.support.messages.scans import run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

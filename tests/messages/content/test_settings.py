@@ -23,7 +23,7 @@ from tests.messages.content.samples import (
     encode_protobuf_order,
 )
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 
 def test_masking_rules_are_added_tested_and_deleted(admin: User) -> None:

@@ -26,9 +26,9 @@ from dashboard.messages.queries.message_view import MessageEvent, MessageView, b
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.test_planted_secret import crawl_message_pages
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import Shop
-from tests.support.pages import Page, signed_in
-from tests.support.scans import run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page, signed_in
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 SPAN = "00f067aa0ba902b7"

@@ -15,7 +15,7 @@ from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
 from tests.brokers.polling.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import CAUGHT_BY_POLICY, build_binding, exchange, find_routes
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 __all__ = ["read", "tick"]

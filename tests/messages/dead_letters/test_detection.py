@@ -17,11 +17,11 @@ from dashboard.common.queues.states import determine_queue_state
 from tests.brokers.polling.conftest import Poll, load_detail, read, register
 from tests.messages.dead_letters.topologies import build_binding, exchange, find_routes, sources
 from tests.messages.pages.test_queue_page import client_of
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.messages import Shop
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import read_html
 
 __all__ = ["read"]
 EXCHANGES = [exchange("payments", "topic"), exchange("orders", "topic"), exchange("dlx", "fanout")]

@@ -19,7 +19,7 @@ from tests.messages.dead_letters.topologies import (
     find_routes,
     sources,
 )
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 __all__ = ["read", "tick"]

@@ -26,7 +26,7 @@ from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery
 from dashboard.shell.live.topics import TOPICS
 from tests.messages.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html, signed_in
+from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

@@ -13,8 +13,8 @@ import pytest
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
-from tests.support.brokers import TestBroker
-from tests.support.messages import Shop, register_test_broker
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 ERRORS = ("ProviderTimeout: no answer for order {}", "CardRefused: card {} is not valid")
 

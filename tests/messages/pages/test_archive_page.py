@@ -13,11 +13,11 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of
-from tests.support.archive import read_body
 from tests.support.builders import make_user
-from tests.support.messages import Shop, run_job_inline
-from tests.support.pages import Page, read_html
-from tests.support.scans import scan_queue
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import Shop, run_job_inline
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = pytest.mark.gate
 

@@ -8,10 +8,10 @@ import pika
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.brokers import TestBroker
-from tests.support.browser import BrowserErrors, sign_in_page, wait_for_dead_letter_queue
-from tests.support.dashboard_server import DashboardServer
-from tests.support.messages import Shop
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import BrowserErrors, sign_in_page, wait_for_dead_letter_queue
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.browser
 

@@ -11,9 +11,9 @@ from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.messages.pages.test_queue_page import build_queue_url, client_of, make_user
-from tests.support.messages import Shop, replay
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import Shop, replay
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 
 def test_requeued_messages_do_not_count_as_unacked() -> None:

@@ -9,8 +9,8 @@ from playwright.sync_api import expect
 
 from tests.brokers.messages.dumps import DUMPS, MESSAGES
 from tests.messages.pages.test_browser import add_broker
-from tests.support.browser import sign_in_page
-from tests.support.messages import Shop
+from tests.support.messages.dead_letters import Shop
+from tests.support.warren.browser import sign_in_page
 
 pytestmark = pytest.mark.browser
 

@@ -14,11 +14,11 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import Permission
 from dashboard.messages.queries.publish.page import describe_delivery_to_consumers
 from tests.messages.pages.test_queue_page import client_of
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.messages import Shop
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

@@ -19,8 +19,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.pages.conftest import register_queue
 from tests.support.builders import make_user
-from tests.support.messages import Shop
-from tests.support.pages import Page, read_html
+from tests.support.messages.dead_letters import Shop
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = pytest.mark.gate
 

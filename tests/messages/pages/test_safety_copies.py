@@ -22,8 +22,8 @@ from tests.brokers.messages.test_messages_api import Call, call
 from tests.messages.pages.test_archive_page import build_url
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.builders import make_user
-from tests.support.messages import Shop, enqueue_replay, run_job_inline
-from tests.support.pages import Page
+from tests.support.messages.dead_letters import Shop, enqueue_replay, run_job_inline
+from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
 

@@ -21,9 +21,9 @@ from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from tests.support.brokers import TestBroker
-from tests.support.messages import register_test_broker
-from tests.support.peeks import build_amqp_address, declare_and_fill
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.peeks import build_amqp_address, declare_and_fill
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def build_rejected_properties(error: str, time_s: int = 1_790_000_000, queue: str = "orders") -> bytes:

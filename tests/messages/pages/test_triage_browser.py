@@ -11,11 +11,11 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.dashboard_server import DashboardServer
-from tests.support.messages import Shop
-from tests.support.scans import KINDS, fill_with_failures
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import KINDS, fill_with_failures
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(900)]
 

@@ -10,10 +10,10 @@ import pytest
 
 from dashboard.accounts.models import Role
 from tests.messages.auto_scans.site import Site
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
-from tests.support.production_profile import LENGTH_LIMIT
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.production_profile import LENGTH_LIMIT
+from tests.support.warren.pages import signed_in
 
 COUNT = 40
 

@@ -14,8 +14,8 @@ from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.integrations.mcp.test_read_tools import Assistant
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
-from tests.support.scans import run_replay_job, run_scan_jobs
+from tests.support.messages.scans import run_replay_job, run_scan_jobs
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -16,7 +16,7 @@ from dashboard.operations.queries.policies.preview import preview_policy_effects
 from dashboard.operations.queries.policies.reading import fetch_policies
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 NAME = "no-delivery-limit-dead"

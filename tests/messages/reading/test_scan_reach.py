@@ -11,10 +11,10 @@ from brokers.messages.peeking import peek_queue
 from dashboard.accounts.models import Role
 from tests.messages.pages.conftest import register_queue
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, signed_in
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.messages.scans import scan_queue
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(500)]
 

@@ -10,8 +10,8 @@ import pytest
 from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
 from tests.brokers.messages.conftest import quick_starts  # noqa: F401 - for every test here
-from tests.support.brokers import TestBroker
-from tests.support.messages import Shop, register_test_broker
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 from django.test import Client
 
 from brokers.registry.models import Broker
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 class Dialog(HTMLParser):

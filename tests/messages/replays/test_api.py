@@ -11,8 +11,8 @@ from brokers.messages.models import LedgerBatch
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.shell.api.conftest import check_problem, make_api_client
 from tests.support.builders import make_user
-from tests.support.pages import read_html
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 COUNTS = {"total": None, "left": None} | dict.fromkeys(

@@ -11,8 +11,8 @@ import brokers.core.clock
 from brokers.jobs.models import Job
 from brokers.messages.replay.watch.follow_up import run_due_checks
 from dashboard.accounts.models import AuditEntry
-from tests.support.messages import enqueue_replay, register_test_broker
-from tests.support.outcomes import Application, expire_numbers
+from tests.support.messages.dead_letters import enqueue_replay, register_test_broker
+from tests.support.messages.outcomes import Application, expire_numbers
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 COUNTS = {

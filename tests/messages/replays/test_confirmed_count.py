@@ -13,8 +13,8 @@ from brokers.messages.replay.queue_source import QueueSource
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import run_job_inline
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import run_job_inline
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -12,7 +12,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, UnconfirmedMessag
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

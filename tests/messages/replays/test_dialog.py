@@ -17,9 +17,9 @@ from tests.messages.replays.test_api import start_by_api
 from tests.messages.replays.test_selections import reads, run_job, url  # noqa: F401 - a fixture
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import Shop
-from tests.support.pages import signed_in
-from tests.support.scans import read_messages, scan_queue
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import read_messages, scan_queue
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -28,7 +28,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_deletions import create_ended_job
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import Shop, enqueue_replay, run_job_inline
+from tests.support.messages.dead_letters import Shop, enqueue_replay, run_job_inline
 
 pytestmark = pytest.mark.gate
 

@@ -17,7 +17,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 SECRETS = ("quagga", "vault", "hidden-vhost")

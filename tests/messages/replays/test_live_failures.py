@@ -22,9 +22,9 @@ from dashboard.accounts.audit import get_startup_actor
 from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from dashboard.messages.actions.put_back import start_undo_put_back
 from tests.messages.auto_scans.site import poll_now
-from tests.support.collecting import collect_now, confirm_collecting
-from tests.support.messages import Shop, register_test_broker, replay, run_job_inline
-from tests.support.outcomes import Application, check_result, expire_numbers, repeating, wait_for_headline
+from tests.support.messages.collecting import collect_now, confirm_collecting
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay, run_job_inline
+from tests.support.messages.outcomes import Application, check_result, expire_numbers, repeating, wait_for_headline
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(300)]

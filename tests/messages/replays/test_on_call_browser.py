@@ -8,10 +8,10 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from brokers.metrics.lag.pauses import FIRST_GRACE_S
-from tests.support.brokers import TestBroker
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
-from tests.support.messages import Shop
+from tests.support.messages.dead_letters import Shop
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 

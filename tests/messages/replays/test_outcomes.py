@@ -17,8 +17,8 @@ from dashboard.messages.queries.recent_replays import list_unsuccessful_replays
 from dashboard.messages.queries.replays.params import Show
 from dashboard.messages.queries.replays.replay_list import build_replay_list
 from tests.support.builders import make_user
-from tests.support.messages import Shop, register_test_broker, replay, run_job_inline
-from tests.support.outcomes import Application, check_result, expire_numbers, wait_for_headline
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay, run_job_inline
+from tests.support.messages.outcomes import Application, check_result, expire_numbers, wait_for_headline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 SOURCE = Target("own_queue")

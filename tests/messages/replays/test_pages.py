@@ -15,9 +15,9 @@ from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.support.builders import make_user
-from tests.support.messages import enqueue_replay, replay, run_job_inline
-from tests.support.pages import read_html
+from tests.support.messages.dead_letters import enqueue_replay, replay, run_job_inline
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -9,8 +9,8 @@ from brokers.messages.replay.watch import monitor
 from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from tests.brokers.messages.test_replay_failures import running
-from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
-from tests.support.outcomes import Application, check_result, expire_numbers
+from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages.outcomes import Application, check_result, expire_numbers
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(400)]

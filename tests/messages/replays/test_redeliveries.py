@@ -18,10 +18,10 @@ from tests.messages.pages.conftest import register_queue
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import run_job, url
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import Shop, register_test_broker
-from tests.support.scans import read_messages, scan_queue
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.messages.scans import read_messages, scan_queue
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 GROUPS = ("Timeout", "Declined", "Deadlock", "Currency", "Parse")

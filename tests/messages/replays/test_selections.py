@@ -24,9 +24,9 @@ from tests.messages.pages.conftest import here  # noqa: F401 - a fixture
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_user
-from tests.support.messages import Shop, run_job_inline
-from tests.support.pages import read_html
-from tests.support.scans import fill_with_failures, generate_spring_failures, scan_queue
+from tests.support.messages.dead_letters import Shop, run_job_inline
+from tests.support.messages.scans import fill_with_failures, generate_spring_failures, scan_queue
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

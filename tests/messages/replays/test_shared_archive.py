@@ -16,8 +16,8 @@ from brokers.messages.scans.store import get_scan_id
 from tests.messages.replays.dialogs import open_replay_dialog
 from tests.messages.replays.test_undo import admin, api, discard, open_job
 from tests.support.builders import make_broker
-from tests.support.messages import run_job_inline
-from tests.support.scans import index_archives
+from tests.support.messages.dead_letters import run_job_inline
+from tests.support.messages.scans import index_archives
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

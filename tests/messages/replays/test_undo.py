@@ -21,9 +21,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import replay, run_job_inline
-from tests.support.pages import Page, signed_in
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import replay, run_job_inline
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

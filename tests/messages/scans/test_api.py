@@ -11,8 +11,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import Shop
-from tests.support.scans import fill_with_failures, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import fill_with_failures, run_scan_jobs, scan_queue
 
 pytestmark = pytest.mark.gate
 

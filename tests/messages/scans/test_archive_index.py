@@ -30,8 +30,8 @@ from brokers.messages.scans.variants import count_variants
 from brokers.messages.tasks import tidy_scans
 from brokers.rabbitmq.amqp.channel import Delivery
 from tests.support.builders import make_broker
-from tests.support.messages import replay
-from tests.support.scans import index_archives, publish_failures, scan_queue
+from tests.support.messages.dead_letters import replay
+from tests.support.messages.scans import index_archives, publish_failures, scan_queue
 
 pytestmark = pytest.mark.gate
 

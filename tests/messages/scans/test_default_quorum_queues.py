@@ -8,10 +8,10 @@ from itertools import islice
 import pytest
 
 from brokers.messages.models import ArchivedMessage
-from tests.support.archive import read_body
-from tests.support.brokers import TestBroker
-from tests.support.messages import Shop, register_test_broker
-from tests.support.scans import scan_queue
+from tests.support.messages.archive import read_body
+from tests.support.messages.dead_letters import Shop, register_test_broker
+from tests.support.messages.scans import scan_queue
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 COUNT = 40

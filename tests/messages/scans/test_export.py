@@ -10,8 +10,8 @@ from brokers.messages import archiving
 from brokers.messages.content.decoding.values import MAX_BYTES
 from dashboard.accounts.models import AuditEntry
 from tests.messages.pages.test_queue_page import build_queue_url
-from tests.support.pages import Page
-from tests.support.scans import scan_queue
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.pages import Page
 
 
 def download(dialog):

@@ -14,12 +14,12 @@ from dashboard.accounts.models import Role
 from tests.brokers.messages.test_messages_api import call, shop
 from tests.brokers.rabbitmq.libraries.samples import Sample, build_deaths
 from tests.messages.pages.test_queue_page import client_of
-from tests.support.archive import find_ids
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.messages import enqueue_replay, run_job_inline
-from tests.support.pages import Page
-from tests.support.scans import scan_queue
+from tests.support.messages.archive import find_ids
+from tests.support.messages.dead_letters import enqueue_replay, run_job_inline
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.pages import Page
 
 __all__ = ["call", "shop"]
 

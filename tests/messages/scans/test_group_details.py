@@ -16,7 +16,7 @@ from brokers.messages.scans.records import RECORD
 from dashboard.messages.queries.histogram import EventMarker, build_histogram
 from dashboard.messages.queries.stack_trace import collapse_library_frames
 from tests.messages.content.samples import build_content_reader, build_sample_message
-from tests.support.scans import JAVA_TRACE
+from tests.support.messages.scans import JAVA_TRACE
 
 NOW = 1_790_000_000
 DOTNET = """System.InvalidOperationException: Sequence contains no elements

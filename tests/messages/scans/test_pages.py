@@ -17,9 +17,9 @@ from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.dead_letters.conftest import build_dead_letter_queue
 from tests.messages.pages.test_queue_page import build_queue_url, client_of
 from tests.support.builders import append_snapshot, make_user
-from tests.support.messages import Shop, replay
-from tests.support.pages import Page, read_html
-from tests.support.scans import fill_with_failures, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import Shop, replay
+from tests.support.messages.scans import fill_with_failures, run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page, read_html
 
 pytestmark = pytest.mark.gate
 

@@ -16,9 +16,9 @@ from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.messages.scans.selection import Selection, select_messages
 from tests.messages.pages.test_queue_page import build_queue_url
-from tests.support.messages import replay, run_job_inline
-from tests.support.pages import Page
-from tests.support.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import replay, run_job_inline
+from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
 

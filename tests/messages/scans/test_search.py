@@ -13,9 +13,9 @@ from dashboard.accounts.models import Role
 from tests.messages.dead_letters.conftest import build_dead_letter_queue
 from tests.messages.pages.test_queue_page import build_queue_url, client_of
 from tests.support.builders import append_snapshot, make_user
-from tests.support.messages import replay
-from tests.support.pages import Page
-from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.dead_letters import replay
+from tests.support.messages.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
 

@@ -7,10 +7,10 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.messages import Shop
-from tests.support.scans import publish_failures
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import publish_failures
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(300)]
 

@@ -20,8 +20,8 @@ from brokers.messages.scans.job import delete_old_scans, refresh_scan, start_sca
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from tests.messages.pages.conftest import register_queue
-from tests.support.messages import Shop, replay, run_job_inline
-from tests.support.scans import read_messages, scan_queue
+from tests.support.messages.dead_letters import Shop, replay, run_job_inline
+from tests.support.messages.scans import read_messages, scan_queue
 
 pytestmark = pytest.mark.gate
 

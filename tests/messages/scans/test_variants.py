@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from brokers.messages import archiving
 from brokers.messages.scans.variants import VariantFinder
 from tests.messages.pages.test_queue_page import build_queue_url
-from tests.support.pages import Page
-from tests.support.scans import publish_failures, run_replay_job, scan_queue
+from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue
+from tests.support.warren.pages import Page
 
 
 def find_variants(texts):

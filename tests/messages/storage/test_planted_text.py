@@ -29,9 +29,9 @@ from brokers.messages.scans.archive import list_archives, update_archive_scan
 from brokers.messages.scans.store import find_latest_scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 from dashboard.install.backup.backup_writer import write_backup_file
-from tests.support.archive import archive_like_1_1, list_segment_bodies, make_deliveries
-from tests.support.messages import Shop, register_test_broker, replay
-from tests.support.scans import scan_queue
+from tests.support.messages.archive import archive_like_1_1, list_segment_bodies, make_deliveries
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.messages.scans import scan_queue
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -25,10 +25,16 @@ from dashboard.accounts.models import Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from dashboard.messages.queries.storage import load_storage_status
 from tests.shell.api.conftest import make_api_client
-from tests.support.archive import archive_bodies, archive_like_1_1, list_segment_bodies, make_deliveries, read_body
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
-from tests.support.scans import index_archives
+from tests.support.messages.archive import (
+    archive_bodies,
+    archive_like_1_1,
+    list_segment_bodies,
+    make_deliveries,
+    read_body,
+)
+from tests.support.messages.scans import index_archives
+from tests.support.warren.pages import signed_in
 
 ROWS = ArchivedMessage.objects.order_by("pk")
 

@@ -16,9 +16,9 @@ from brokers.messages.models import Place
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from tests.shell.api.conftest import make_api_client
-from tests.support.archive import archive_bodies, archive_like_1_1, list_segment_bodies
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import signed_in
+from tests.support.messages.archive import archive_bodies, archive_like_1_1, list_segment_bodies
+from tests.support.warren.pages import signed_in
 
 PAGE = "/settings/messages"
 API = "/message-storage"

@@ -11,8 +11,8 @@ from brokers.messages import peeking
 from brokers.messages.archive import space
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import Target
-from tests.support.archive import list_segment_bodies, read_body
-from tests.support.messages import Shop, register_test_broker, replay
+from tests.support.messages.archive import list_segment_bodies, read_body
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

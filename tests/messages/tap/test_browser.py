@@ -22,11 +22,11 @@ from tests.messages.tap.support import (
     run_tail,
 )
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.browser import sign_in_page
 from tests.support.builders import PASSWORD
-from tests.support.dashboard_server import free_port
-from tests.support.messages import RejectingConsumer
+from tests.support.messages.dead_letters import RejectingConsumer
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import free_port
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 RAW_TAP = """start => new Promise((resolve) => {

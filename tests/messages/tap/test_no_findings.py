@@ -17,10 +17,10 @@ import requests
 
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, TAP_PREFIX
 from dashboard.core.config.data_folder import DATABASE
-from tests.support.dashboard_server import sign_in
-from tests.support.outcomes import repeating
-from tests.support.own_broker import run_own_broker, run_production_broker
+from tests.support.messages.outcomes import repeating
+from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import sign_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

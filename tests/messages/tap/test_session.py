@@ -32,9 +32,9 @@ from tests.messages.tap.support import (
     watch,
 )
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import signed_in
+from tests.support.messages.dead_letters import register_test_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -26,13 +26,13 @@ from tests.messages.tap.support import (
     set_policy,
     watch,
 )
-from tests.support.certificates import make_certificate
-from tests.support.dashboard_server import free_port
-from tests.support.local_cluster import LocalCluster
-from tests.support.messages import register_test_broker
-from tests.support.own_broker import run_own_broker, run_production_broker
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
+from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.servers.certificates import make_certificate
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 

@@ -11,10 +11,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, register
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, signed_in
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 _DEAD_LETTERS = {"pattern": "^orders", "priority": 4, "definition": {"dead-letter-exchange": "dlx"}}

@@ -15,8 +15,8 @@ from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, make_user, snapshot_queue
-from tests.support.detectors import run_detector
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import run_detector
+from tests.support.warren.pages import Page, signed_in
 
 BINDING = SimpleNamespace(source="events", destination="work", destination_type="queue", routing_key="order.*")
 MANAGEMENT = SimpleNamespace(

@@ -24,8 +24,8 @@ from tests.problems.outage import store_node_outage
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 MARK = "Mark as expected"
 ODD = Finding(code="odd", kind="vhost", vhost="/", name="/", severity=Severity.WARNING, title="Odd")

@@ -9,8 +9,8 @@ from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.health.models import Expectation
 from brokers.findings.models import Occurrence
-from tests.support.detectors import store_findings
-from tests.support.pages import Page
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page
 
 
 @pytest.fixture(autouse=True)

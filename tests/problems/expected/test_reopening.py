@@ -15,8 +15,8 @@ from dashboard.common.lists.page import build_list_page
 from dashboard.topology.lists.exchanges import EXCHANGES
 from tests.alerts.rows import make_rule
 from tests.support.builders import EVERYTHING
-from tests.support.detectors import store_findings
-from tests.support.pages import Page
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page
 
 MARK = "Mark as expected"
 

@@ -17,7 +17,7 @@ from brokers.rabbitmq.management.cluster import AuthAttempts
 from brokers.rabbitmq.management.structs import Policy
 from brokers.timeline.annotations.models import Annotation
 from tests.problems.flow.shop import Shop
-from tests.support.detectors import store_findings
+from tests.support.warren.detectors import store_findings
 
 PERMISSIONS = {"configure": "", "write": "^events$", "read": ".*"}
 

@@ -21,7 +21,7 @@ from brokers.registry.models import BrokerObject
 from dashboard.accounts.rights import Role
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.detectors import run_detector
+from tests.support.warren.detectors import run_detector
 
 MINUTE_MS = 60_000
 

@@ -29,7 +29,7 @@ from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.schedule import TASKS
 from tests.alerts.rows import make_rule
 from tests.support.builders import EVERYTHING
-from tests.support.detectors import store_findings
+from tests.support.warren.detectors import store_findings
 
 pytestmark = [pytest.mark.slow, pytest.mark.planted_fault, pytest.mark.parametrize("fault", ["raises", "hangs"])]
 

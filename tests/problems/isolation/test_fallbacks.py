@@ -19,7 +19,7 @@ from tests.problems.cluster import Cluster
 from tests.problems.isolation.scene import crash
 from tests.problems.support import queue_without_consumers, store_poll
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.django_db, pytest.mark.planted_fault]
 

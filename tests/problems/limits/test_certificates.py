@@ -7,11 +7,11 @@ import pytest
 from brokers.problems.detection.detectors.certificates import DETECTOR
 from brokers.registry import services
 from tests.support.builders import append_snapshot
-from tests.support.certificates import make_certificate
-from tests.support.detectors import run_detector
-from tests.support.own_broker import run_own_broker
-from tests.support.rabbitmq_versions import VERSIONS
-from tests.support.services import free_port
+from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.servers.certificates import make_certificate
+from tests.support.servers.services import free_port
+from tests.support.warren.detectors import run_detector
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 

@@ -24,8 +24,8 @@ from brokers.problems.detection.detectors.limits.state import (
 from dashboard.accounts.models import Role
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.detectors import store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

@@ -14,9 +14,9 @@ from brokers.problems.detection.detectors.limits import DETECTOR
 from brokers.problems.detection.detectors.limits.state import State, Usage
 from brokers.registry import services
 from tests.brokers.polling.conftest import read, register, tick
-from tests.support.detectors import run_detector
-from tests.support.own_broker import run_production_broker
+from tests.support.rabbitmq.own_broker import run_production_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.detectors import run_detector
 
 __all__ = ["read", "tick"]
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

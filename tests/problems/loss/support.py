@@ -11,7 +11,7 @@ from brokers.registry import slots
 from brokers.registry.details import QueueDetail, VhostDetail
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.clock import Clock
-from tests.support.detectors import run_detector
+from tests.support.warren.detectors import run_detector
 
 
 class ScriptedBroker:

@@ -11,7 +11,7 @@ from brokers.registry.details import QueueDetail, VhostDetail
 from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker
 from tests.support.builders import SnapshotObject, make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 

@@ -14,7 +14,7 @@ from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
-from tests.support.detectors import run_detector
+from tests.support.warren.detectors import run_detector
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 

@@ -16,7 +16,7 @@ from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 

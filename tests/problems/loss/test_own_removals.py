@@ -13,8 +13,8 @@ from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
 

@@ -8,7 +8,7 @@ from brokers.findings.current import get_current_findings
 from brokers.timeline.models import ObservedChange
 from tests.apps.scorecard.playback import play_recording
 from tests.problems.loss.workloads import record_losses
-from tests.support.rabbitmq_versions import VERSIONS
+from tests.support.rabbitmq.versions import VERSIONS
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow, pytest.mark.timeout(900)]
 

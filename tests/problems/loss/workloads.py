@@ -14,9 +14,9 @@ import requests
 
 from tests.apps.scorecard.recorder import POLL_S, fetch_responses
 from tests.apps.scorecard.recording import Recording, parse_responses
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
-from tests.support.rabbitmq_node import read_node
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.node import read_node
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 _FAULT_S = 50
 _RESTART_S = 220

@@ -10,7 +10,7 @@ from brokers.registry.models import BrokerObject
 from brokers.registry.slots import save_object_details_and_deletions
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
-from tests.support.detectors import store_findings
+from tests.support.warren.detectors import store_findings
 
 
 def build_finding(code: str, title: str, name: str = "pay.a", **fields) -> Finding:

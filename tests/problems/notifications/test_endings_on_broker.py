@@ -6,8 +6,8 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.findings.endings import End, find_endings
-from tests.support.lag_run import poll_for, read_definitions, run_poll_now
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.traffic.lag_run import poll_for, read_definitions, run_poll_now
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(500), pytest.mark.django_db(transaction=True)]
 

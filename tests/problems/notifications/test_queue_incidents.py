@@ -17,7 +17,7 @@ from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, build_finding, make_chat
 from tests.support.builders import make_user
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.slow
 

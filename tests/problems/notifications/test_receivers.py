@@ -18,8 +18,8 @@ from tests.alerts.rows import make_rule, make_webhook
 from tests.alerts.test_alertmanager import PROGRAM, alertmanager, receiver  # noqa: F401 - fixtures
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, Scene, build_finding
 from tests.support.builders import make_user
-from tests.support.downloads import UNAVAILABLE
-from tests.support.pages import signed_in
+from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.warren.pages import signed_in
 
 pytestmark = [
     pytest.mark.slow,

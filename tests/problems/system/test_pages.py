@@ -19,7 +19,7 @@ from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, queue_without_consumers, store_poll
 from tests.problems.system.support import Installation, record_run
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.planted_fault, pytest.mark.django_db(transaction=True)]
 TITLE = "Job cleanup is failing"

@@ -24,7 +24,7 @@ from dashboard.accounts.models import ApiToken
 from dashboard.problems.system.status import read_system_status
 from tests.problems.system.support import Installation, list_payloads, list_received, list_titles
 from tests.support.builders import append_snapshot, make_broker, make_user
-from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 pytestmark = pytest.mark.gate
 

@@ -9,8 +9,8 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
-from tests.support.browser import sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 NAMES = "#queues-table tbody .cellname a"

@@ -15,7 +15,7 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queues.queries.page import build_queue_page
 from tests.brokers.polling.conftest import Poll, load_directory, read, tick
 from tests.support.builders import make_broker, make_user
-from tests.support.played_cluster import simulated_cluster
+from tests.support.simulated.cluster import simulated_cluster
 
 __all__ = ["read", "tick"]
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -8,7 +8,7 @@ from django.test import Client
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 LONG = "tenant-" + "<i>" + 200 * "x"

@@ -14,7 +14,7 @@ from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db
 SECOND = 1000

@@ -25,7 +25,7 @@ from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.topics import TOPICS
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 HOSTILE = [

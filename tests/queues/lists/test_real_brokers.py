@@ -24,9 +24,9 @@ from dashboard.core.time_zone import parse_time_zone
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
 from tests.brokers.polling.conftest import register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import read_html
 
 # Polling writes rows in its own transactions.
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

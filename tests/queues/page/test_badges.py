@@ -24,7 +24,7 @@ from dashboard.queues.queries.read_consumers_and_bindings import FetchedQueueDet
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.pages import Page, read_html
+from tests.support.warren.pages import Page, read_html
 
 FILLING = QueueVerdict(State.PROBLEM, (Badge("critical", "Full in 5 min", "", "critical"),))
 

@@ -18,10 +18,10 @@ from dashboard.accounts.grant_labels import describe_grant
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.connections.queries.handles import hash_connection_name
 from tests.brokers.polling.conftest import Poll, register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -24,8 +24,8 @@ from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.models import Role, User
 from dashboard.queues.queries import read_consumers_and_bindings
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
-from tests.support.pages import read_html
+from tests.support.warren.detectors import detect_problems
+from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 HOSTILE = "<script>alert('x')</script><b>\"%2F../\u202eabc\n😀</script>"

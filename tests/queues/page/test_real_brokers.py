@@ -18,9 +18,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
 from tests.brokers.polling.conftest import register
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.pages import read_html
 
 # Polling writes rows in its own transactions.
 pytestmark = pytest.mark.django_db(transaction=True)

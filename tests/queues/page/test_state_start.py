@@ -28,7 +28,7 @@ from dashboard.problems.queries.state_start import (
 from dashboard.queues.queries.page import build_queue_page
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems
+from tests.support.warren.detectors import detect_problems
 
 OK, STALLED, BEHIND, NAN = ConsumerState.OK, ConsumerState.STALLED, ConsumerState.FALLING_BEHIND, math.nan
 

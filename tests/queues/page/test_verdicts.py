@@ -21,8 +21,8 @@ from dashboard.integrations.cli.queues import _format_row
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.support import fire_alert, list_problem_rows
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.detectors import detect_problems, store_findings
-from tests.support.pages import Page, signed_in
+from tests.support.warren.detectors import detect_problems, store_findings
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 

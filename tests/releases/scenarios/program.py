@@ -14,9 +14,9 @@ from typing import Any
 import pika
 import requests
 
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer
 
 Steps = Iterator[tuple[str, Any]]
 ENVIRONMENT = {"WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}

@@ -12,9 +12,9 @@ from tests.releases.scenarios.program import ENVIRONMENT, connect_program
 from tests.releases.scenarios.results import append_recording, read_recording
 from tests.releases.scenarios.runner import create_vhosts, list_supported_scenarios, run_scenarios
 from tests.releases.source import extract_source
-from tests.support import brokers
-from tests.support.dashboard_server import start_dashboard
-from tests.support.rabbitmq_versions import parse_version
+from tests.support.rabbitmq import brokers
+from tests.support.rabbitmq.versions import parse_version
+from tests.support.warren.dashboard_server import start_dashboard
 
 
 def main() -> None:

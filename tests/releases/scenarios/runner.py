@@ -13,7 +13,7 @@ from tests.releases.catalog import read_names
 from tests.releases.scenarios import alerts, dead_letters, monitoring, permissions
 from tests.releases.scenarios.program import Program, create_vhost
 from tests.releases.scenarios.results import normalize
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 # Each script, and the newest public name that it needs.
 SCENARIOS = {

@@ -15,7 +15,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.histories import EVERY_MS, START, declare, poll
 from tests.shell.api.conftest import Api, make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
 
 pytestmark = pytest.mark.django_db
 RULE = {"name": "Orders wait", "measure": "ready", "vhost": "shop", "above": 100}

@@ -15,7 +15,7 @@ from dashboard.cluster.actions.connection_test import StepReport
 from tests.shell.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.certificates import make_certificate
+from tests.support.servers.certificates import make_certificate
 
 # Audited actions commit their intent first, so these tests need real transactions.
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]

@@ -6,9 +6,9 @@ import pytest
 
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.messages import register_test_broker
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import TestBroker
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

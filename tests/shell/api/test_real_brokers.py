@@ -13,9 +13,9 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import pytest
 
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.timeout(420)
 NAMES = [

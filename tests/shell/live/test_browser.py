@@ -19,9 +19,9 @@ from brokers.metrics.series.codec import decode_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.shell.live.switch import Switch
 from tests.shell.live.test_page import HIDE
-from tests.support.brokers import TestBroker
-from tests.support.browser import BrowserErrors, sign_in_page
-from tests.support.dashboard_server import DashboardServer
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 

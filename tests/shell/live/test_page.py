@@ -13,8 +13,8 @@ from playwright.sync_api import Page, expect
 
 from dashboard.core.cells import Cell
 from tests.shell.live.conftest import HOST, FakeServer
-from tests.support.browser import BrowserErrors
 from tests.support.waiting import wait_until
+from tests.support.warren.browser import BrowserErrors
 
 pytestmark = [pytest.mark.gate, pytest.mark.browser]
 

@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 
 from tests.shell.live.conftest import HOST, FakeServer
 from tests.shell.live.test_page import Show, make_cell, render_main, render_table, server
-from tests.support.browser import BrowserErrors
+from tests.support.warren.browser import BrowserErrors
 
 __all__ = ["server"]
 

@@ -15,9 +15,9 @@ from playwright.sync_api import expect
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.shell.menu import PAGES
 from dashboard.shell.views import manual
-from tests.support.browser import sign_in_page
 from tests.support.builders import make_user
-from tests.support.pages import read_html
+from tests.support.warren.browser import sign_in_page
+from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.gate
 

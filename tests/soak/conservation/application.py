@@ -15,7 +15,7 @@ from pika.spec import Basic
 from tests.soak.conservation.census import MARKER, Copy, parse_number, publish_marker
 from tests.soak.conservation.scenario import SPARE, UPSTREAM, Scenario, Service, Step
 from tests.soak.conservation.topology import DEAD_LETTER_KEY, declare_service, get_retry_delays
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 _RETRIES = {"echo": 1, "ladder": 2}

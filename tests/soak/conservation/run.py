@@ -16,7 +16,7 @@ from tests.soak.conservation.scenario import SPARE, Scenario, Step, build_body
 from tests.soak.conservation.topology import declare_topology, publish_messages
 from tests.soak.kills.messages import count_ready
 from tests.soak.kills.warren import ENDED, Warren
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 _WAIT_S = 180
 # Dead-lettering is asynchronous, so a fault counts only if it lasts this long.

@@ -14,8 +14,8 @@ from tests.soak.conservation.network import Network
 from tests.soak.conservation.run import ConservationError, Run
 from tests.soak.conservation.scenario import Scenario
 from tests.soak.kills.warren import OTHER_CHECKOUT, Warren
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 _AT_ONCE = 8
 Phase = Callable[[Run], object]

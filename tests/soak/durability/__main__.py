@@ -13,8 +13,8 @@ from typing import Any
 
 import django
 
-from tests.support.brokers import TestBroker
-from tests.support.postgres import make_cluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.servers.postgres import make_cluster
 
 
 def run_kills(folder: str, database: str, broker: dict[str, Any], times: int, seed: int) -> dict[str, Any]:

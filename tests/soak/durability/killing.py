@@ -20,7 +20,7 @@ from typing import Any
 from tests.soak.durability.judge import verify_storage
 from tests.soak.durability.ledger import Ledger, PipeReader, send_to_parent
 from tests.soak.durability.life import KillableWorker
-from tests.support.postgres import Postgres
+from tests.support.servers.postgres import Postgres
 
 PHASES = ("append", "poll", "compact", "roll up")
 # Polls to preload for compaction and rollups, before the first batch of workers and each later one. Both exceed an

@@ -8,7 +8,7 @@ from multiprocessing.connection import Connection
 from django.core.management import call_command
 
 from tests.soak.durability import figures
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 
 def prepare_brokers(real: TestBroker | None) -> tuple[int, int | None]:

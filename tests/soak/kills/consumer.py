@@ -10,7 +10,7 @@ from pika.adapters.utils.connection_workflow import AMQPConnectorException
 from pika.exceptions import AMQPError
 
 from tests.soak.kills.messages import count_ready, parse_message_name
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 # A message's name, the replay that sent it, and its replay key.
 _Publication = tuple[str, str, str]

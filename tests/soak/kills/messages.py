@@ -13,7 +13,7 @@ import pika
 
 from tests.soak.kills.count import PublishedMessage
 from tests.soak.kills.plan import Replay
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 
 # The default for quorum queues in 4.x.
 _DELIVERY_LIMIT = 20

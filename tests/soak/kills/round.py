@@ -29,8 +29,8 @@ from tests.soak.kills.messages import (
 )
 from tests.soak.kills.plan import Kill, Plan, Replay
 from tests.soak.kills.warren import ENDED, Warren
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 # Time allowed for a replay to finish after the last kill.
 _ENDS_S = 300

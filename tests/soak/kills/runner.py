@@ -11,8 +11,8 @@ from tests.soak.kills.plan import make_plan
 from tests.soak.kills.report import Result, save_failed_round
 from tests.soak.kills.round import Round
 from tests.soak.kills.warren import Warren
-from tests.support.brokers import TestBroker
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 
 @dataclass

@@ -22,9 +22,15 @@ import requests
 from cryptography.fernet import Fernet
 
 from dashboard.core.config.data_folder import DATABASE
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, sign_in, start_dashboard
-from tests.support.processes import list_process_tree
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.dashboard_server import (
+    DashboardServer,
+    _prepare_data_dir,
+    free_port,
+    sign_in,
+    start_dashboard,
+)
+from tests.support.warren.processes import list_process_tree
 
 # Generous, because startup is slow on an overloaded machine.
 STARTS_WITHIN_S = 600

@@ -12,9 +12,9 @@ from typing import Any
 from tests.soak.unattended.application import VHOST, Application
 from tests.soak.unattended.journal import Journal
 from tests.soak.unattended.judge import is_about
-from tests.support.brokers import TestBroker
-from tests.support.dashboard_server import DashboardServer
-from tests.support.own_broker import OwnBroker
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.warren.dashboard_server import DashboardServer
 
 CHANNEL = "on-call"
 _PATIENCE_S = 600

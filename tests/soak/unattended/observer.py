@@ -13,7 +13,7 @@ import psutil
 from websockets.sync.client import connect
 
 from tests.soak.unattended.journal import Journal
-from tests.support.dashboard_server import DashboardServer, sign_in
+from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 _PAGES = ("/", "/queues", "/problems", "/timeline", "/brokers/1", "/dead-letters", "/metrics", "/readyz")
 _TOPICS = ("overview", "queues", "problems")

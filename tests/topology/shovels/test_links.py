@@ -17,11 +17,11 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, register
 from tests.shell.api.conftest import make_api_client
-from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, read_html
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, read_html
 
 VALUE = {
     "src-queue": "orders",

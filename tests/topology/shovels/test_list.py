@@ -12,9 +12,9 @@ from dashboard.accounts.models import Role, User
 from tests.brokers.polling.conftest import Poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page, signed_in
-from tests.support.played_cluster import SimulatedCluster, simulated_cluster
+from tests.support.simulated.cluster import SimulatedCluster, simulated_cluster
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 

@@ -19,7 +19,7 @@ from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.messages.forms.publish import PublishForm
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import read_html
+from tests.support.warren.pages import read_html
 
 
 @pytest.mark.slow

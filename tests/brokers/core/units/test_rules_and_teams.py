@@ -21,7 +21,7 @@ from dashboard.integrations.cli.reports import convert_rules_to_json
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, signed_in
+from tests.support.warren.pages import Page, signed_in
 from tests.teams.conftest import prod
 
 __all__ = ["prod"]

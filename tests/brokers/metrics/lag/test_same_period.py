@@ -12,8 +12,8 @@ from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll, QueueTr
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.brokers.metrics.states.test_state_detection import TROUBLES, WELL
-from tests.support.beats import StatsTiming, TrafficPhase, simulate_polls
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
+from tests.support.simulated.statistics import StatsTiming, TrafficPhase, simulate_polls
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

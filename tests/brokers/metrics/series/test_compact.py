@@ -15,7 +15,7 @@ from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.registry.models import Broker
 from tests.brokers.metrics.series.histories import BEGIN, encode_block
 from tests.support.builders import make_broker
-from tests.support.simulated_snapshots import SnapshotSimulator
+from tests.support.simulated.snapshots import SnapshotSimulator
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 OBJECTS = 200

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from brokers.metrics.lag.state import QueuePoll, QueueTrends, update_consumer_states
-from tests.support.beats import StatsTiming, TrafficPhase, simulate_polls
+from tests.support.simulated.statistics import StatsTiming, TrafficPhase, simulate_polls
 
 
 def simulate_states(

@@ -16,8 +16,8 @@ from brokers.metrics.series.store import save_snapshot
 from brokers.registry import slots
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, ObjectName
-from tests.support.beats import SimulatedPoll, StatsTiming, TrafficPhase, simulate_polls
 from tests.support.builders import make_broker
+from tests.support.simulated.statistics import SimulatedPoll, StatsTiming, TrafficPhase, simulate_polls
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 

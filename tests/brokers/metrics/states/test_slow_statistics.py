@@ -16,8 +16,8 @@ from brokers.metrics.lag.slow_statistics import ConsumerStateHistory, process_po
 from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll
 from tests.brokers.metrics.states.playing import count_polls_until_state
 from tests.brokers.metrics.states.test_state_detection import ALWAYS, TROUBLES, WELL
-from tests.support.beats import StatsTiming, TrafficPhase, simulate_polls
 from tests.support.cases import all_cases
+from tests.support.simulated.statistics import StatsTiming, TrafficPhase, simulate_polls
 
 pytestmark = pytest.mark.slow
 

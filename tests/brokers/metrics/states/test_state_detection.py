@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
 from tests.brokers.metrics.states.playing import count_polls_until_state, simulate_states
-from tests.support.beats import StatsTiming, TrafficPhase
+from tests.support.simulated.statistics import StatsTiming, TrafficPhase
 
 pytestmark = pytest.mark.gate
 

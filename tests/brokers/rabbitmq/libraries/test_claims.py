@@ -9,7 +9,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.brokers.rabbitmq.libraries.samples import Sample
 from tests.support.cases import all_cases
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 
 # Each queue's binding, and its dead-letter exchange and key.
 QUEUES = {

@@ -17,9 +17,9 @@ from tests.brokers.rabbitmq.libraries.samples import Sample
 from tests.brokers.rabbitmq.libraries.test_messages import MISREAD, RELEASED_KEYS
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_broker, make_user
-from tests.support.messages import Shop
-from tests.support.pages import signed_in
-from tests.support.scans import scan_queue
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.pages import signed_in
 
 URL = "/settings/decoding/mappings"
 PATHS = {

@@ -17,8 +17,8 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
-from tests.support.messages import Shop, replay, run_job_inline
-from tests.support.scans import read_messages, scan_queue
+from tests.support.messages.dead_letters import Shop, replay, run_job_inline
+from tests.support.messages.scans import read_messages, scan_queue
 
 pytestmark = pytest.mark.slow
 SOURCE = Target("own_queue")

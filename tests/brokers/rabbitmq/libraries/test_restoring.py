@@ -17,7 +17,7 @@ from brokers.rabbitmq.libraries import read_message, restore_message
 from brokers.rabbitmq.management.structs import Queue
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.support.cases import all_cases
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 
 SOURCE, WORK = Target("own_queue"), Target("queue", queue="work")
 REJECTED = build_deaths(("work", "rejected"))

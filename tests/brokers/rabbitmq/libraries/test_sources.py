@@ -7,7 +7,7 @@ from brokers.messages.replay.sources import SourceFinder
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.support.cases import all_cases
-from tests.support.topologies import build_topology
+from tests.support.simulated.topologies import build_topology
 
 MANY = " ".join(f"a{number}" for number in range(30))
 # The dead-letter queue, the subscribers, the queues that dead-letter to it, and the source.

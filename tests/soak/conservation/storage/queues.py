@@ -11,7 +11,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 
 from tests.soak.conservation.census import MARKER, publish_marker
 from tests.soak.kills.messages import count_ready
-from tests.support.brokers import TestBroker
+from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
 WORK = "work"

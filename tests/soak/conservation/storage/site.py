@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 from tests.install.durability.test_full_disk import mount_small_disk
 from tests.soak.conservation.network import Network
 from tests.soak.kills.warren import Warren
-from tests.support.brokers import TestBroker
-from tests.support.local_cluster import LocalCluster
-from tests.support.own_broker import OwnBroker
-from tests.support.postgres import make_cluster
+from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.servers.postgres import make_cluster
 from tests.support.waiting import wait_until
 
 _DISK_MIB = 512

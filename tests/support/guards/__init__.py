@@ -1,0 +1,1 @@
+"""Checks that apply to every test or template."""

@@ -1,0 +1,1 @@
+"""Creates, reads and replays dead letters."""

@@ -1,0 +1,30 @@
+"""Confirms and collects queues in the test's own process."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers.jobs.models import Job
+from brokers.messages.auto_scans.collecting import job
+from brokers.messages.auto_scans.collecting.schedule import start_collecting
+from brokers.messages.auto_scans.models import CollectedQueue, FollowMode
+from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
+from dashboard.accounts.audit import get_startup_actor
+from dashboard.messages.actions.auto_scans import load_rule, save_rule
+from tests.support.messages.dead_letters import run_job_inline
+
+
+def confirm_collecting(broker: Broker, vhost: str, *queues: str, allow_policy: bool = True) -> None:
+    rule = load_rule(broker, vhost, NameSelection())
+    rule.mode = FollowMode.COLLECT
+    save_rule(get_startup_actor(), rule, [(vhost, queue) for queue in queues], allow_policy=allow_policy)
+
+
+def collect_now(broker: Broker) -> Job:
+    """Collect all confirmed queues until each is empty or stopped."""
+    CollectedQueue.objects.update(attempted_ms=0, needed_until_ms=0)
+    start_collecting(broker.pk)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(job, "LINGER_S", 0)
+        return run_job_inline(Job.objects.get(kind="collect", broker=broker))

@@ -1,0 +1,1 @@
+"""Starts real RabbitMQ nodes and clusters."""

@@ -1,0 +1,61 @@
+"""Starts a RabbitMQ node on free loopback ports, under a parent process that stops it when the tests end."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from dashboard.demo.local_rabbitmq import LocalBroker
+from tests.support.rabbitmq.versions import install_rabbitmq
+from tests.support.waiting import wait_until
+
+_ROOT = Path(__file__).resolve().parents[3]
+
+
+def start_node(
+    folder: Path,
+    version: str | None,
+    *,
+    owner_pid: int,
+    config: str = "",
+    plugins: Sequence[str] = (),
+    without_plugins: Sequence[str] = (),
+    seconds: float = 300,
+) -> subprocess.Popen[bytes]:
+    """Return the node's parent process once the node responds. The node exits with the process `owner_pid`.
+
+    `config` is appended to rabbitmq.conf, and `plugins` are enabled in addition to the management, Prometheus and
+    stream plugins, which `without_plugins` can disable. Reusing a folder restarts the node with its data and ports.
+    """
+    installation = install_rabbitmq(version)
+    folder.mkdir(parents=True, exist_ok=True)
+    log, ready = folder.with_name(f"{folder.name}.log"), folder / "ready"
+    ready.unlink(missing_ok=True)
+    options = [f"--watch={owner_pid}", f"--server={installation.server}", f"--config={config}", "--plugins", *plugins]
+    options += ["--without-plugins", *without_plugins]
+    with log.open("ab") as output:
+        parent = subprocess.Popen(
+            [sys.executable, "-m", "dashboard.demo.local_rabbitmq", str(folder), *options],
+            env=os.environ | {"PATH": installation.search_path},
+            cwd=_ROOT,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+    try:
+        wait_until(lambda: ready.exists() or parent.poll() is not None, seconds, "RabbitMQ starts", log.read_text)
+        assert ready.exists(), f"RabbitMQ did not start:\n{log.read_text()}"
+    except BaseException:
+        parent.terminate()
+        raise
+    return parent
+
+
+def read_node(folder: Path) -> LocalBroker:
+    """Return the ports and credentials of the node in a folder."""
+    return LocalBroker(**json.loads((folder / "broker.json").read_text()))

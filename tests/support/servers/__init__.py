@@ -1,0 +1,1 @@
+"""Databases, proxies and other servers on loopback."""

@@ -1,0 +1,1 @@
+"""Sends known traffic through a real broker, and compares Warren's metrics with it."""

@@ -1,0 +1,1 @@
+"""Runs Warren, and reads its pages and data."""

@@ -1,0 +1,176 @@
+"""Runs Chromium with Playwright, and fails the test on any console error or CSP violation."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import wraps
+from itertools import product
+from typing import Any
+
+import pytest
+from playwright.sync_api import (
+    Browser,
+    BrowserContext,
+    ConsoleMessage,
+    Locator,
+    Page,
+    Playwright,
+    expect,
+    sync_playwright,
+)
+
+from tests.support.installs.downloads import skip_unavailable
+from tests.support.warren.dashboard_server import ADMIN, DashboardServer
+
+# The headless shell, which Playwright also prefers, doesn't spend CPU time on a browser window for every context.
+_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
+_ARGUMENTS = [
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-dev-shm-usage",
+    "--force-color-profile=srgb",
+]
+# Playwright's default of five seconds is too short on a busy machine.
+expect.set_options(timeout=30_000)
+
+
+@dataclass
+class BrowserErrors:
+    """The errors that the browser reported. A test that causes one on purpose must clear them."""
+
+    found: list[str] = field(default_factory=list)
+
+    def clear(self) -> None:
+        self.found.clear()
+
+    def watch(self, page: Page) -> None:
+        """Collect a page's console errors (including CSP violations) and uncaught exceptions."""
+        page.on("console", self._record_console_error)
+        page.on("pageerror", lambda error: self.found.append(f"uncaught: {error}"))
+
+    def _record_console_error(self, message: ConsoleMessage) -> None:
+        if message.type == "error":
+            self.found.append(f"console: {message.text} ({message.location.get('url', '')})")
+
+
+def find_chromium() -> str | None:
+    """Return the path of Chromium, or None if it isn't installed."""
+    given = os.environ.get("WARREN_TEST_CHROMIUM")
+    return given or next(filter(None, map(shutil.which, _PROGRAMS)), None)
+
+
+def launch_chromium(playwright: Playwright) -> Browser:
+    path = find_chromium()
+    if path is None:
+        skip_unavailable("No Chromium. Install it, or set WARREN_TEST_CHROMIUM to its path.")
+    # Chromium refuses to run its sandbox as root.
+    return playwright.chromium.launch(executable_path=path, args=_ARGUMENTS, chromium_sandbox=os.geteuid() != 0)
+
+
+def _wait_for_next_page_after(action: Callable[..., Any]) -> Callable[..., Any]:
+    """Make an action wait for a page that it opens in place, as Playwright does for a full page load."""
+
+    @wraps(action)
+    def run_and_wait(target: Page | Locator, *arguments: Any, **options: Any) -> Any:
+        result = action(target, *arguments, **options)
+        if not options.get("no_wait_after"):
+            page = target.page if isinstance(target, Locator) else target
+            page.locator("html[data-navigating]").wait_for(state="detached")
+        return result
+
+    return run_and_wait
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """One Chromium per test module.
+
+    Playwright keeps an event loop running in this thread, so Django's async safety check is disabled. The module scope
+    keeps that loop away from other tests.
+    """
+    with pytest.MonkeyPatch.context() as patch, sync_playwright() as playwright:
+        patch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
+        for owner, name in product((Page, Locator), ("click", "press")):
+            patch.setattr(owner, name, _wait_for_next_page_after(getattr(owner, name)))
+        patch.setattr(Page, "go_back", _wait_for_next_page_after(Page.go_back))
+        running = launch_chromium(playwright)
+        yield running
+        running.close()
+
+
+@pytest.fixture
+def complaints() -> BrowserErrors:
+    """The browser errors of this test's pages. The test fails if any remain at the end."""
+    return BrowserErrors()
+
+
+@pytest.fixture
+def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callable[..., BrowserContext]]:
+    """Return a factory for browser contexts whose errors are collected. It wraps Browser.new_context."""
+    made: list[BrowserContext] = []
+
+    def make_context(**options: Any) -> BrowserContext:
+        # Without a GPU, the endless animations of the live indicator and of loading charts take CPU time from the page.
+        defaults = {"viewport": {"width": 1280, "height": 800}, "reduced_motion": "reduce"}
+        context = browser.new_context(**defaults | options)
+        context.set_default_timeout(30_000)
+        # The first page with charts is slow if several tests share two cores.
+        context.set_default_navigation_timeout(60_000)
+        context.on("page", complaints.watch)
+        made.append(context)
+        return context
+
+    yield make_context
+    for context in made:
+        context.close()
+    assert not complaints.found, "\n".join(complaints.found)
+
+
+@pytest.fixture
+def page(new_context: Callable[..., BrowserContext]) -> Page:
+    """A page in a new browser context."""
+    return new_context().new_page()
+
+
+@pytest.fixture
+def refusing_url() -> Iterator[str]:
+    """A reserved port that refuses connections, for a synthetic broker that a running Warren will try to query."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+def sign_in_page(page: Page, server: DashboardServer, username: str = ADMIN, password: str | None = None) -> None:
+    """Sign in and open the home page.
+
+    The first call for a user submits the sign-in form. Later calls reuse that session while it is valid, and set the
+    time zone cookie that the sign-in page would have set.
+    """
+    if username in server.sessions:
+        zone = page.evaluate("Intl.DateTimeFormat().resolvedOptions().timeZone")
+        page.context.add_cookies([server.sessions[username], {"name": "tz", "value": zone, "url": server.url}])
+    page.goto(server.url + "/")
+    if page.locator("input[name=username]").count() == 0:
+        return
+    page.fill("input[name=username]", username)
+    page.fill("input[name=password]", password or server.password)
+    page.click("button[type=submit]")
+    page.wait_for_url(server.url + "/")
+    server.sessions[username] = next(one for one in page.context.cookies() if one["name"].endswith("sessionid"))
+
+
+def wait_for_dead_letter_queue(page: Page, messages_url: str) -> None:
+    """Wait until Warren recognizes a queue as a dead-letter queue, which requires its definition."""
+    end = time.monotonic() + 120
+    while "badge--dead" not in page.request.get(messages_url).text():
+        assert time.monotonic() < end, f"Warren does not know {messages_url} as a dead-letter queue."
+        time.sleep(0.25)
