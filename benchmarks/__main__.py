@@ -12,53 +12,43 @@ import subprocess
 import sys
 from importlib import import_module
 
-from benchmarks.results import Result, format_results, load_results, save_results
+from benchmarks.support.results import Result, format_results, load_results, save_results
 
 DEFAULT_PARTS = ("charts", "pages", "history", "polling")
 # Each is a module with `run(options)`, which prints a report or returns results, and optionally `add_arguments`.
-NAMES = (
-    *DEFAULT_PARTS,
-    "access_audit",
-    "aged",
-    "alert_rules",
-    "archive_pace",
-    "chart_panels",
-    "click_to_chart",
-    "definitions_import",
-    "first_bytes",
-    "gateway_pace",
-    "group_page",
-    "large_scans",
-    "large_topology",
-    "live_tap",
-    "live_viewers",
-    "load_pace",
-    "many_connections",
-    "memory",
-    "poll_cost",
-    "poll_cpu",
-    "probe_agreement",
-    "problem_list",
-    "replays_pace",
-    "request_cost",
-    "scaling",
-    "usage_churn",
-    "usual_range",
-    "watching_cost",
-)
+_PACKAGES = {
+    "access": ("access_audit", "usage_churn"),
+    "alerts": ("alert_rules", "problem_list", "usual_range"),
+    "cluster": ("definitions_import", "load_pace", "probe_agreement"),
+    "messages": ("archive_pace", "group_page", "large_scans", "live_tap", "replays_pace"),
+    "monitoring": ("memory", "poll_cost", "poll_cpu", "polling", "request_cost", "scaling", "watching_cost"),
+    "storage": ("aged", "history"),
+    "web": (
+        "chart_panels",
+        "charts",
+        "click_to_chart",
+        "first_bytes",
+        "gateway_pace",
+        "large_topology",
+        "live_viewers",
+        "many_connections",
+        "pages",
+    ),
+}
+MODULES = {name: f"benchmarks.{package}.{name}" for package, names in _PACKAGES.items() for name in names}
 
 
 def main() -> None:
     formatter = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser("python -m benchmarks", description=__doc__, formatter_class=formatter)
     parser.add_argument(
-        "--parts", nargs="+", choices=NAMES, default=DEFAULT_PARTS, metavar="NAME", help="run these benchmarks"
+        "--parts", nargs="+", choices=MODULES, default=DEFAULT_PARTS, metavar="NAME", help="run these benchmarks"
     )
     parser.add_argument("--list", action="store_true", help="print the help of every benchmark")
     commands = parser.add_subparsers(title="benchmarks", dest="name", metavar="NAME")
     # Some benchmarks measure their own process's memory, so a run imports only its own module.
-    for name in [name for name in sys.argv[1:2] if name in NAMES] or NAMES:
-        module = import_module(f"benchmarks.{name}")
+    for name in [name for name in sys.argv[1:2] if name in MODULES] or MODULES:
+        module = import_module(MODULES[name])
         summary = module.__doc__.partition("\n")[0]
         command = commands.add_parser(name, help=summary, description=module.__doc__, formatter_class=formatter)
         command.set_defaults(run=module.run)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from benchmarks.prometheus import Prometheus
+from benchmarks.support.prometheus import Prometheus
 from tests.support.installs import debian
 from tests.support.installs.downloads import UnavailableError, install_once, skip_unavailable
 

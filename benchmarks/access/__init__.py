@@ -1,0 +1,1 @@
+"""Benchmarks of the permission audit and usage recording."""

@@ -1,0 +1,1 @@
+"""Benchmarks of alert rules and problems."""

@@ -1,0 +1,1 @@
+"""Benchmarks of definitions, the flow probe and load tests."""

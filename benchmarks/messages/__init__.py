@@ -1,0 +1,1 @@
+"""Benchmarks of scans, replays, the archive and the live tap."""

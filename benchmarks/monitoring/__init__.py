@@ -1,0 +1,1 @@
+"""Benchmarks of what polling costs Warren and the broker."""

@@ -1,0 +1,1 @@
+"""Benchmarks of stored history and an aged database."""

@@ -1,0 +1,1 @@
+"""Brokers, load, baselines and result tables for all benchmarks."""

@@ -1,0 +1,56 @@
+"""Runs a benchmark on another version of Warren (1.0 or later), to compare both in one run."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parents[2]
+# Imports `benchmarks` from this checkout, so that both versions are measured the same way, and all other packages from
+# the working directory.
+_CHILD = """
+import importlib, json, sys
+root, module, function, arguments = json.load(sys.stdin)
+sys.path.insert(0, root)
+import benchmarks
+del sys.path[0]
+print(json.dumps(getattr(importlib.import_module(module), function)(*arguments)))
+"""
+
+
+def add_against_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--against", metavar="FOLDER_OR_REVISION", help="also measure this checkout or git revision (1.0 or later)"
+    )
+
+
+def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
+    """Return this checkout and then the baseline, if any, by label. A revision is unpacked under `folder`."""
+    checkouts = {"this version": ROOT}
+    if against:
+        root = Path(against).resolve() if Path(against).is_dir() else _unpack_revision(against, folder / "baseline")
+        if not (root / "brokers" / "metrics").is_dir():
+            sys.exit(f"{against} is not Warren 1.0 or later.")
+        checkouts[against] = root
+    return checkouts
+
+
+def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: object) -> Any:
+    """Call a benchmark's function in a new process, on a checkout's code. Arguments and result are passed as JSON."""
+    request = json.dumps([str(ROOT), function.__module__, function.__name__, arguments])
+    output = subprocess.check_output([sys.executable, "-c", _CHILD], cwd=root, input=request, text=True)
+    return json.loads(output.splitlines()[-1])
+
+
+def _unpack_revision(revision: str, folder: Path) -> Path:
+    archive = subprocess.run(["git", "archive", revision], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        sys.exit(f"{revision} is neither a folder nor a git revision: {archive.stderr.decode().strip()}")
+    folder.mkdir(parents=True)
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive.stdout, check=True)
+    return folder

@@ -1,0 +1,1 @@
+"""Benchmarks of pages, charts, live updates and the gateway."""
