@@ -42,6 +42,8 @@ def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
 
 def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: object) -> Any:
     """Call a benchmark's function in a new process, on a checkout's code. Arguments and result are passed as JSON."""
+    if not (root / "brokers" / "core").is_dir():
+        sys.exit("This benchmark imports Warren's modules, so --against requires Warren 1.2 or later.")
     request = json.dumps([str(ROOT), function.__module__, function.__name__, arguments])
     output = subprocess.check_output([sys.executable, "-c", _CHILD], cwd=root, input=request, text=True)
     return json.loads(output.splitlines()[-1])

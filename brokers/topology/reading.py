@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from brokers.core import clock
-from brokers.rabbitmq.dead_letters import queues as dead_letters
+from brokers.rabbitmq.dead_letters.queues import DeadLetterRoutes, find_dead_letter_routes, get_dead_letter_settings
 from brokers.rabbitmq.dead_letters.routes import DeadLetterSettings
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
@@ -62,11 +62,9 @@ class Topology:
         return {name: self._get_dead_letter_settings(queue) for name, queue in self.queues.items()}
 
     @cached_property
-    def dead_letter_routes(self) -> dead_letters.DeadLetterRoutes:
+    def dead_letter_routes(self) -> DeadLetterRoutes:
         """The vhost's dead-letter queues, delay queues and dead-lettering problems."""
-        return dead_letters.find_dead_letter_routes(
-            self.dead_letter_settings_by_queue.values(), self.router, version=self.version
-        )
+        return find_dead_letter_routes(self.dead_letter_settings_by_queue.values(), self.router, version=self.version)
 
     @property
     def age_s(self) -> float:
@@ -100,7 +98,7 @@ class Topology:
     def _get_dead_letter_settings(self, queue: Queue) -> DeadLetterSettings:
         if queue.type == "stream":
             return DeadLetterSettings(queue.name, reasons=())
-        return dead_letters.get_dead_letter_settings(
+        return get_dead_letter_settings(
             queue.name,
             queue.declared_arguments,
             self.get_effective_policy(queue),

@@ -1,4 +1,4 @@
-"""Each row says what was changed, and for whom. `tests.support.guards.audit_targets` checks every action in every test."""
+"""Each row says what was changed, and for whom. The `audit_targets` guard checks every action in every test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Shortcuts for large tables return the same results, and old records expire. `benchmarks.storage.aged` measures the cost."""
+"""Shortcuts for large tables return the same results, and old records expire. See the benchmark `aged`."""
 
 from __future__ import annotations
 

@@ -24,10 +24,15 @@ from brokers.polling.definitions.libraries import LibraryRecognizer
 from brokers.polling.definitions.super_streams import map_partitions_to_super_streams
 from brokers.polling.responses.channels import sum_prefetch_by_queue
 from brokers.polling.responses.protocols import detect_amqp091_only_queues
-from brokers.rabbitmq.dead_letters import queues as dead_letters
 from brokers.rabbitmq.dead_letters.candidates import find_dead_letter_candidates
 from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
-from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, SourceQueues
+from brokers.rabbitmq.dead_letters.queues import (
+    DeadLetterSettings,
+    SourceQueues,
+    find_dead_letter_routes,
+    get_dead_letter_settings,
+    is_named_like_dead_letter_queue,
+)
 from brokers.rabbitmq.libraries import dramatiq
 from brokers.rabbitmq.management.structs import Binding, Exchange, Node, Policy, Queue
 from brokers.rabbitmq.policies import policy
@@ -206,7 +211,7 @@ def _encode_queue_details(
             # Streams never dead-letter messages, even if a policy says so (see RabbitMQ's source).
             DeadLetterSettings(queue.name)
             if draft.type == "stream"
-            else dead_letters.get_dead_letter_settings(
+            else get_dead_letter_settings(
                 queue.name,
                 draft.arguments,
                 draft.effective_policy,
@@ -291,7 +296,7 @@ def _delays_for_consumed_queues(
     return (
         bool(targets)
         and ("x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy)
-        and not any(map(dead_letters.is_named_like_dead_letter_queue, (name.name, *targets)))
+        and not any(map(is_named_like_dead_letter_queue, (name.name, *targets)))
         and not was_consumed(name)
         and all(was_consumed(ObjectName(name.vhost, target)) for target in targets)
     )
@@ -351,7 +356,7 @@ def _build_queue_detail(
         node=queue.leader or queue.node,
         members=tuple(queue.members or ()),
         online=tuple(sorted(queue.online or ())),
-        named_like_dlq=dead_letters.is_named_like_dead_letter_queue(queue.name),
+        named_like_dlq=is_named_like_dead_letter_queue(queue.name),
         delays_in_worker=dramatiq.is_delay_queue(queue.name, queue.declared_arguments),
     )
 
@@ -402,7 +407,7 @@ def _find_dead_letter_roles(
             bindings.get(vhost, ()),
             policies.get(vhost, ()),
         )
-        result = dead_letters.find_dead_letter_routes(queues, router, budget, version)
+        result = find_dead_letter_routes(queues, router, budget, version)
         if not result.complete:
             remarks.append(
                 f"The bindings of the vhost {vhost!r} are too many to be followed to their end: "
