@@ -117,6 +117,8 @@ CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
 # See brokers.problems.notifications.changes.
 RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_notification"
+# See brokers.polling.extra_metrics.
+POLL_METRIC_SOURCES = ["brokers.messages.auto_scans.poll_metrics.SOURCE"]
 
 INSTALLED_APPS = [
     "django.contrib.auth",

@@ -9,10 +9,10 @@ from django.db import DatabaseError
 
 from brokers.core import by_broker, clock
 from brokers.jobs.periodic.parts import record_failure
-from brokers.messages.auto_scans.poll_metrics import has_collected_queues
 from brokers.polling import clock_reset, previous_snapshots
 from brokers.polling.claims import POLL_SPAN_MS, extend_claim, release_claim_after_storage_error
 from brokers.polling.disk import record_disk_full_error
+from brokers.polling.extra_metrics import build_source_annotations
 from brokers.polling.outcome import PollFailure, PollOutcome, store_failure, store_snapshot
 from brokers.polling.poll_context import ClaimLostError, PollContext
 from brokers.polling.steps.fetch import fetch_metrics
@@ -35,7 +35,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
     Broker errors are recorded in the PollState. Database errors are raised.
     """
     began_ms = clock.now_ms()
-    brokers = Broker.objects.select_related("poll_state").annotate(is_collecting=has_collected_queues())
+    brokers = Broker.objects.select_related("poll_state").annotate(**build_source_annotations())
     broker = brokers.filter(id=broker_id).first()
     if broker is None:
         by_broker.clear_broker_caches(broker_id)
@@ -55,7 +55,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
             return PollOutcome.FAILED
         record_capabilities(poll, responses)
         poll.renew_claim_if_needed()
-        built = build_poll_snapshot(poll, responses, is_collecting=broker.is_collecting)
+        built = build_poll_snapshot(poll, responses)
         poll.renew_claim_if_needed()
     except ClaimLostError:
         return PollOutcome.LOST

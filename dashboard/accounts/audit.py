@@ -34,10 +34,9 @@ from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit_changes import diff_fields
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
-from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.models import AuditChange, AuditEntry
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import Permission, Rights, Role, Scope, get_request_rights
-from dashboard.audit_log.models import AuditChange
 
 _LEAVES_BROKER_UNCHANGED = r"^(alert|problem|rule|team|note|annotation|message|letter)s?\."
 _MAX_DETAIL = 2000

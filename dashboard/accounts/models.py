@@ -302,3 +302,21 @@ class RightsEpoch(models.Model):
     """
 
     value = models.PositiveBigIntegerField(default=0)
+
+
+class AuditChange(models.Model):
+    """The old and new values of the fields that an audited action changed on one object.
+
+    `before` is null if the object was created, and `after` is null if it was deleted.
+    """
+
+    entry = models.ForeignKey(AuditEntry, on_delete=models.CASCADE, related_name="changes")
+    # Empty if the object is the entry's subject.
+    subject = models.CharField(max_length=255, blank=True, default="")
+    before = models.JSONField(null=True)
+    after = models.JSONField(null=True)
+
+    class Meta:
+        # The released table and its migrations belong to this app.
+        app_label = "audit_log"
+        ordering: ClassVar[list[str]] = ["id"]

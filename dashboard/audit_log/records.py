@@ -12,9 +12,8 @@ from pydantic import BaseModel, Field
 
 from dashboard.accounts.audit import ActionOutcome
 from dashboard.accounts.audit_changes import diff_fields
-from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.models import AuditChange, AuditEntry
 from dashboard.accounts.rights import Rights
-from dashboard.audit_log.models import AuditChange
 from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.labels import get_action_label
 from dashboard.audit_log.queries.targets import describe_target

@@ -9,8 +9,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.registry.models import Broker
-from dashboard.accounts.models import Role
-from dashboard.audit_log.models import AuditChange
+from dashboard.accounts.models import AuditChange, Role
 from tests.alerts.pages.test_pages import make_client
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user

@@ -21,8 +21,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
-from dashboard.accounts.models import AuditEntry, AuditStep
-from dashboard.audit_log.models import AuditChange
+from dashboard.accounts.models import AuditChange, AuditEntry, AuditStep
 
 _SLOT = Sql(f"i % {LASTING_QUEUES}")
 _QUEUE = Sql(f"'app.' || ({_SLOT.text})")

@@ -36,6 +36,7 @@ from brokers.metrics.series.collected import (
 from brokers.metrics.series.current import compute_total_messages, get_metric_values_for_objects
 from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.metrics.series.read import read_series_by_object
+from brokers.polling.extra_metrics import MetricSource
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, ObjectName
 
@@ -75,6 +76,9 @@ def add_collected_metrics(
         columns[metric] = table.column(metric).copy()
         columns[metric][rows] = values
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: Table(table.slots, columns)}, snapshot.complete)
+
+
+SOURCE: Final = MetricSource("is_collecting", has_collected_queues, add_collected_metrics)
 
 
 class _CollectedQueues:

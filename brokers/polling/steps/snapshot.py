@@ -8,13 +8,13 @@ from dataclasses import replace
 import numpy as np
 
 from brokers.cluster.probe.last_round import get_probe_metrics
-from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.metrics.lag import derived_columns
 from brokers.metrics.lag.exits.nacks import add_nack_rates
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import previous_snapshots
+from brokers.polling.extra_metrics import add_extra_metrics
 from brokers.polling.pacing import reasons
 from brokers.polling.pacing.definitions_refresh import (
     build_definitions_fingerprint,
@@ -35,7 +35,7 @@ from brokers.registry import slots
 from brokers.registry.slots import ObjectName, is_storable_name
 
 
-def build_poll_snapshot(poll: PollContext, responses: PollResponses, *, is_collecting: bool) -> BuiltSnapshot:
+def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSnapshot:
     """Build a snapshot of the broker's metrics from a poll's responses.
 
     As a side effect, update `poll` with the reasons for any missing metrics and with how soon the broker's definitions
@@ -61,8 +61,7 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses, *, is_colle
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers), streams.positions
     )
     frame = derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
-    if is_collecting:
-        frame = add_collected_metrics(broker, frame, labels.directory, base.last)
+    frame = add_extra_metrics(broker, frame, labels.directory, base.last)
     poll.consumers_changed = _has_any_consumer_count_changed(labels, base.last, frame)
     built = replace(built, frame=_add_probe_metrics(broker.id, add_nack_rates(labels.directory, frame)))
     poll.unknown = (

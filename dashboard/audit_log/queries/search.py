@@ -17,9 +17,8 @@ from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.action_names import build_action_filter, get_main_name
 from dashboard.accounts.audit import ActionOutcome
-from dashboard.accounts.models import AuditEntry, AuditStep
+from dashboard.accounts.models import AuditChange, AuditEntry, AuditStep
 from dashboard.accounts.rights import Rights, Role
-from dashboard.audit_log.models import AuditChange
 
 PER_PAGE = 50
 # The audit log is never pruned, so counting has to stop somewhere.

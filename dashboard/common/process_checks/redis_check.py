@@ -1,4 +1,4 @@
-"""Checks Redis through Celery's own connection, so that the check uses the same settings as Warren's processes."""
+"""Checks Redis through Celery's transport library, with the same settings as Warren's processes."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from importlib.util import find_spec
 from typing import Any
 
 from django.conf import settings
+from kombu import Connection
 
-from dashboard.celery import app
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.redis_config import RedisConfig
 
@@ -89,9 +89,8 @@ def connect_to_redis() -> Iterator[Any]:
     from redis import RedisError  # noqa: PLC0415 - an optional dependency
 
     config: RedisConfig = settings.WARREN_REDIS  # type: ignore[assignment] # callers check for None
-    options = {"ssl": config.tls, "transport_options": config.transport_options}
     try:
-        with app.connection_for_write(config.broker_url, **options) as connection:
+        with Connection(config.broker_url, ssl=config.tls, transport_options=config.transport_options) as connection:
             # connection.channel() would retry, and hide the cause.
             channel = connection.transport.create_channel(connection.transport)
             with channel:

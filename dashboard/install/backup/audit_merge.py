@@ -11,8 +11,7 @@ from django.db import connection
 from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.timeline.models import AffectedObject
-from dashboard.accounts.models import AuditEntry, AuditStep, User
-from dashboard.audit_log.models import AuditChange
+from dashboard.accounts.models import AuditChange, AuditEntry, AuditStep, User
 from dashboard.install.backup import rows
 from dashboard.install.backup.history import EntryKey, History
 

@@ -20,9 +20,8 @@ from brokers.timeline.compare import describe_difference, format_change_title
 from brokers.timeline.models import AffectedObject
 from brokers.timeline.state import POLICY_KINDS
 from dashboard.accounts.audit import ActionOutcome, ActionSource
-from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.models import AuditChange, AuditEntry
 from dashboard.accounts.rights import Role
-from dashboard.audit_log.models import AuditChange
 from dashboard.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
 from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.targets import describe_target, has_only_id

@@ -21,9 +21,8 @@ from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.selection import NameSelection
 from brokers.teams.models import Team
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.models import AuditEntry, Role
+from dashboard.accounts.models import AuditChange, AuditEntry, Role
 from dashboard.accounts.rights import load_rights
-from dashboard.audit_log.models import AuditChange
 from dashboard.charts.plots.chart_url import parse_chart_url
 from dashboard.dashboards import actions
 from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel

@@ -13,11 +13,10 @@ from django.test import Client
 
 from brokers.teams.models import Membership, Team
 from dashboard.accounts import invitations, members
-from dashboard.accounts.models import AuditEntry, Grant, User
+from dashboard.accounts.models import AuditChange, AuditEntry, Grant, User
 from dashboard.accounts.sso.models import GroupMapping, Identity
 from dashboard.accounts.sso.sync import sync_member_access
 from dashboard.audit_log.due_check import get_unforwarded_entries
-from dashboard.audit_log.models import AuditChange
 from dashboard.install.backup.models import RolledBackAccess
 from tests.install.backup.commands import add_user, create_token, is_accepted, run, store_secrets
 from tests.install.backup.conftest import on_both_engines, use_database

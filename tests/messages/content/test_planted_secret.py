@@ -32,9 +32,8 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.models import AuditEntry, Grant, Permission, Role, User
+from dashboard.accounts.models import AuditChange, AuditEntry, Grant, Permission, Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.audit_log.models import AuditChange
 from dashboard.integrations.mcp import tools, write_tools
 from dashboard.integrations.mcp.caller import CALLER, Caller
 from dashboard.messages.actions.content import save_schema
