@@ -22,8 +22,9 @@ from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError, UnauthorizedError
 from brokers.rabbitmq.http.response_errors import build_missing_object_error
-from brokers.rabbitmq.management.client import UNNAMEABLE, Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_limit_policy, is_temporary_policy

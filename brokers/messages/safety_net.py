@@ -27,8 +27,8 @@ from brokers.rabbitmq.amqp.errors import ChannelClosedError, build_reply_timeout
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, ResponseError
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.management.client import quote_path_segment
 from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.management.urls import quote_path_segment
 from brokers.rabbitmq.policies.derived import DEAD_LETTER_KEYS, DELIVERY_LIMIT, derive_definition
 from brokers.registry.connections import get_amqp_address, get_management_user_client
 from brokers.registry.models import Broker

@@ -14,7 +14,8 @@ from brokers.access.records import Key, RecordKind, Value
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, quote_name
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits
-from brokers.rabbitmq.management.client import Management, build_api_url
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.urls import build_api_url
 
 # About 160 bits. Unambiguous alphanumeric characters are safe in any shell, URL or file.
 _LETTERS: Final = "".join(sorted({*string.ascii_letters, *string.digits} - set("0O1lI")))

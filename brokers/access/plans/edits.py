@@ -9,7 +9,7 @@ import msgspec
 
 from brokers.core.text.field_errors import describe_msgspec_error
 from brokers.rabbitmq.errors import quote_name
-from brokers.rabbitmq.management.client import UNNAMEABLE
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 
 # The required and optional fields of each operation.
 _VHOSTS: Final = "vhost"

@@ -21,7 +21,7 @@ from brokers.messages.tap.due_check import LEASE_MS, get_abandoned_slots
 from brokers.messages.tap.source import get_vhost_api
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError, NoVhostPermissionsError
-from brokers.rabbitmq.management.client import build_api_url
+from brokers.rabbitmq.management.urls import build_api_url
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME
 from brokers.registry.connections import POLL_LIMITS, get_amqp_address, get_management_user_client
 from brokers.registry.models import Broker

@@ -27,8 +27,9 @@ from brokers.rabbitmq.errors import (
     UnreachableError,
     quote_name,
 )
+from brokers.rabbitmq.http.client import RequestStats
 from brokers.rabbitmq.management.channels import ChannelInfo
-from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.streams import StreamConsumer
 from brokers.rabbitmq.management.structs import Binding, Consumer, Exchange, Node, Overview, Policy, Queue, Vhost
 from brokers.rabbitmq.own_queues import TAP_CONSUMER_TAG

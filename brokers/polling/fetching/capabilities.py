@@ -22,8 +22,9 @@ from brokers.polling.responses.costs import RequestCost
 from brokers.rabbitmq.capabilities import detect_capabilities, explain_missing_prometheus_listener
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.hosting import detect_hosting_provider
+from brokers.rabbitmq.http.client import RequestStats
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node
 from brokers.rabbitmq.prometheus import verification
 from brokers.rabbitmq.prometheus.hosted_metrics import INTERVAL_ADVICE, get_shortest_scrape_interval_s

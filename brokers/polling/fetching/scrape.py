@@ -21,8 +21,8 @@ from brokers.polling.responses.families import DETAILED_NAMES, PLAIN_NAMES
 from brokers.polling.responses.types import NodeReport, Samples, Scrape
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnauthorizedError
-from brokers.rabbitmq.http.client import Client
-from brokers.rabbitmq.management.client import Management, RequestStats
+from brokers.rabbitmq.http.client import Client, RequestStats
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.client import Prometheus
 from brokers.registry.connections import BrokerClients
 

@@ -33,8 +33,9 @@ from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, ResponseError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import BrokerResponse, Limits
 from brokers.rabbitmq.management.channels import ConnectionRef
-from brokers.rabbitmq.management.client import UNNAMEABLE, Management, build_api_url
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list
+from brokers.rabbitmq.management.urls import UNNAMEABLE, build_api_url
 
 NONCE_PROPERTY = "warren_connection_id"
 # This also matches `^warren\.safety\.`, the configure permission that existing installations have.

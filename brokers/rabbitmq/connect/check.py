@@ -30,8 +30,9 @@ from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, Resp
 from brokers.rabbitmq.http.client import Client, Limits
 from brokers.rabbitmq.http.deadline_sockets import CALL, Address, connect_socket, resolve_host
 from brokers.rabbitmq.http.network_errors import translate_network_error
-from brokers.rabbitmq.management.client import UNNAMEABLE, Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node, Overview, Whoami
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.prometheus.client import identify_nodes
 from brokers.rabbitmq.prometheus.hosted_metrics import (
     INTERVAL_ADVICE,

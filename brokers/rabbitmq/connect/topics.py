@@ -17,9 +17,10 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.http.client import Client, Limits
 from brokers.rabbitmq.http.response_errors import translate_decode_errors
-from brokers.rabbitmq.management.client import UNNAMEABLE, Management
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list
 from brokers.rabbitmq.management.structs import Exchange
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 
 _MOST_EXCHANGES: Final = 50
 _QUERY: Final = {"columns": "name,type,internal", "disable_stats": "true"}

@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client
-from brokers.rabbitmq.management.client import build_api_url
+from brokers.rabbitmq.management.urls import build_api_url
 
 
 def close_connection(client: Client, name: str, reason: str) -> None:

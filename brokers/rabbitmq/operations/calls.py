@@ -14,7 +14,8 @@ import msgspec
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, RejectedError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client, Limits
-from brokers.rabbitmq.management.client import Management, build_api_url, validate_path_segments
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.urls import build_api_url, validate_path_segments
 from brokers.rabbitmq.operations.documents import build_body_to_recreate_object, patch_document
 from brokers.rabbitmq.operations.missing_end import find_missing_source_or_destination
 from brokers.rabbitmq.operations.operation import (

@@ -14,7 +14,7 @@ from django.views.decorators.csrf import csrf_exempt
 
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
-from brokers.rabbitmq.management.client import UNNAMEABLE
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.operations.calls import OutcomeUnknownError
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens

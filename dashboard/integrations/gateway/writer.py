@@ -13,7 +13,8 @@ from django.http import Http404, HttpRequest, HttpResponse
 from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
-from brokers.rabbitmq.management.client import Management, build_api_url
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.urls import build_api_url
 from brokers.rabbitmq.operations.calls import OutcomeUnknownError, may_have_reached_broker
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker

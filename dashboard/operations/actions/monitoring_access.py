@@ -10,7 +10,7 @@ from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client
-from brokers.rabbitmq.management.client import build_api_url
+from brokers.rabbitmq.management.urls import build_api_url
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act

@@ -19,8 +19,8 @@ from brokers.problems.detection.detectors.limits.refusals import find_ceiling
 from brokers.problems.detection.detectors.limits.state import LimitKey, Resource, Scope, State, Usage
 from brokers.rabbitmq.connections.clients import is_near_channel_limit
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, UnauthorizedError
-from brokers.rabbitmq.management.client import UNNAMEABLE
 from brokers.rabbitmq.management.cluster import LimitsInfo
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 
 _SETTINGS: Final = {f"max-{one}": one for one in (Resource.CONNECTIONS, Resource.CHANNELS, Resource.QUEUES)}
 _ACCESS_FRESH_MS: Final = 10 * MINUTE_MS

@@ -1,0 +1,34 @@
+"""Builds and validates the URLs of RabbitMQ's management API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from urllib.parse import quote, urlencode
+
+from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.http import response_errors
+
+# Names that can't be used as a path segment.
+UNNAMEABLE = frozenset({".", ".."})
+
+
+def build_api_url(endpoint: Endpoint, segments: Iterable[str], query: Mapping[str, str] | None = None) -> str:
+    """Return the URL for a path under `/api/`, with each segment fully percent-encoded."""
+    url = f"{endpoint.management_url}/api/{'/'.join(map(quote_path_segment, segments))}"
+    return f"{url}?{urlencode(query)}" if query else url
+
+
+def validate_path_segments(segments: Iterable[str], endpoint: Endpoint) -> None:
+    """Raise ResponseError if a URL path segment is "." or "..".
+
+    RabbitMQ resolves these segments as relative paths even if they are percent-encoded, so the request would reach the
+    wrong resource.
+    """
+    for name in segments:
+        if name in UNNAMEABLE:
+            raise response_errors.build_name_unusable_in_url_error(name, endpoint)
+
+
+def quote_path_segment(name: str) -> str:
+    """Percent-encode every reserved character in a name, for use as one path segment."""
+    return quote(name, safe="")
