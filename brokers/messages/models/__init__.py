@@ -1,0 +1,45 @@
+"""Models for archived messages, replay ledgers, failure groups, scans and queue locks."""
+
+# The import order registers the models, which sets the order of cascading deletes.
+# isort: off
+from brokers.messages.models.replays import LedgerBatch, RepeatFailure, ReplayEdit
+from brokers.messages.models.archive import (
+    EXPIRY,
+    WITH_CONTENT,
+    ArchiveKey,
+    ArchiveSegment,
+    ArchiveSettings,
+    ArchivedMessage,
+    Compaction,
+    Place,
+)
+from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, GroupEvent, GroupState, ScanBaseline
+from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup
+from brokers.messages.models.locks import MemoryReservation, QueueHold, TapSlot
+# isort: on
+
+__all__ = [
+    "EXPIRY",
+    "MAX_NOTE",
+    "NEVER_MS",
+    "WITH_CONTENT",
+    "ArchiveKey",
+    "ArchiveSegment",
+    "ArchiveSettings",
+    "ArchivedMessage",
+    "Compaction",
+    "FailureGroup",
+    "GroupEvent",
+    "GroupState",
+    "LedgerBatch",
+    "MemoryReservation",
+    "Place",
+    "QueueHold",
+    "RepeatFailure",
+    "ReplayEdit",
+    "Scan",
+    "ScanBaseline",
+    "ScanChunk",
+    "ScanGroup",
+    "TapSlot",
+]

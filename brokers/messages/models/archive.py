@@ -1,0 +1,160 @@
+"""Models for archived messages and their encrypted storage."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from django.db import models
+
+from brokers.jobs.models import Job
+from brokers.messages.archive.place_field import PlaceField, PlaceQuerySet
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.registry.models import Broker
+
+# Takes the place of a user's name when archived messages expire.
+EXPIRY = "Expiry"
+
+
+class Place(models.TextChoices):
+    """The current status of an archived message."""
+
+    HERE = "here", "Archived"
+    LEAVING = "leaving", "Being sent"  # published, but not yet confirmed
+    REPLAYED = "replayed", "Replayed"
+    PUT_BACK = "put_back", "Put back"
+    DISCARDED = "discarded", "Deleted"
+    COPY = "copy", "Safety copy"  # see `brokers.messages.safety_copies`
+
+
+WITH_CONTENT = (Place.HERE, Place.LEAVING, Place.COPY)
+
+
+class Compaction(models.TextChoices):
+    """Whether the database's files must be rewritten. See `brokers.messages.archive.compaction`."""
+
+    DONE = "done"
+    DUE = "due"
+    MANUAL = "manual"
+
+
+class ArchiveSettings(models.Model):
+    """The single row that limits the archive and the undo copies. Without it, the defaults apply."""
+
+    archive_limit_bytes = models.BigIntegerField(default=5 << 30)
+    # Null keeps archived messages until a user removes them.
+    retention_days = models.PositiveIntegerField(null=True)
+    # An upgrade stores False, because undo keeps message bodies.
+    is_undo_enabled = models.BooleanField(default=True)
+    undo_limit_bytes = models.BigIntegerField(default=1 << 30)
+    # How many archived messages have expired so far.
+    expired_count = models.BigIntegerField(default=0, db_default=0)
+    compaction = models.CharField(max_length=10, choices=Compaction.choices, default=Compaction.DONE, db_default="done")
+
+
+class ArchiveKey(models.Model):
+    """A key for one queue's segments. It is deleted with its last segment.
+
+    A queue has several keys after a restore, or if messages were stored while the installation's key was missing.
+    """
+
+    # The constraint keeps 1.0 and 1.1 from removing a broker with messages that their confirmation can't count.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_index=False)
+    vhost = models.CharField(max_length=1020)
+    queue = models.CharField(max_length=1020)
+    # Encrypted with the installation's key.
+    sealed_key = models.BinaryField()
+    # A retired key gets no new segments.
+    retired = models.BooleanField(default=False)
+
+    class Meta:
+        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "vhost", "queue"], name="archive_key")]
+
+
+class ArchiveSegment(models.Model):
+    """The compressed and encrypted content of some messages. See `brokers.messages.archive.segments`."""
+
+    key = models.ForeignKey(ArchiveKey, on_delete=models.CASCADE, related_name="segments", db_index=False)
+    # Set only for undo copies, which have no `ArchivedMessage` rows.
+    job_id = models.BigIntegerField(null=True)
+    expires_ms = models.BigIntegerField(null=True)
+    # The messages that have not been erased, and their size before and after compression.
+    count = models.PositiveIntegerField()
+    content_bytes = models.BigIntegerField()
+    stored_bytes = models.BigIntegerField()
+    sealed = models.BinaryField()
+
+    class Meta:
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["key", "job_id", "count", "stored_bytes"], name="segment_usage"),
+            models.Index(fields=["job_id"], condition=models.Q(job_id__isnull=False), name="segment_job"),
+            models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="segment_expiry"),
+        ]
+
+
+class ArchivedMessage(models.Model):
+    """A message that Warren removed from its queue and stored in the archive.
+
+    Read and erase its content with `brokers.messages.archive.contents`.
+    """
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages", db_index=False)
+    vhost = models.CharField(max_length=1020)
+    queue = models.CharField(max_length=1020)
+    archived_ms = models.BigIntegerField(db_column="taken_ms")
+    archived_by = models.CharField(max_length=150, blank=True, default="", db_column="taken_by")
+    # The job that archived the message or last sent it.
+    job = models.ForeignKey(Job, on_delete=models.SET_NULL, null=True, related_name="archived_messages", db_index=False)
+    # Where the content is. Null once the message has left.
+    segment = models.ForeignKey(ArchiveSegment, on_delete=models.DO_NOTHING, null=True, related_name="messages")
+    slot = models.SmallIntegerField(null=True)
+    # The content as releases up to 1.1 store it, until `archive.conversion` moves it to a segment.
+    plain_exchange = models.BinaryField(db_column="exchange")
+    plain_routing_key = models.BinaryField(db_column="routing_key")
+    plain_properties = models.BinaryField(db_column="properties")
+    plain_body = models.BinaryField(db_column="body")
+    # In bytes. `size` is the body's, and `properties_size` is null for unencrypted content.
+    size = models.PositiveIntegerField()
+    properties_size = models.IntegerField(null=True)
+    # When the TTL of a collected queue ends for this message. Once the message has left: when this row is deleted.
+    expires_ms = models.BigIntegerField(null=True)
+    # Identifies the message. See `brokers.messages.identity`.
+    digest = models.BinaryField()
+    # Set for a message from a safety queue, whose digest changed on the way. See `archive_storage`.
+    rescue_digest = models.BinaryField(null=True)
+    # The values at the time of archiving.
+    redelivered = models.BooleanField(default=False)
+    delivery_count = models.BigIntegerField(null=True)
+    # Whether the broker has received the ack. If not, the message may be redelivered.
+    acknowledged = models.BooleanField(default=False)
+    # True if the queue has been read since, while the message may still have been in it. Null otherwise.
+    read_since = models.BooleanField(null=True)
+    # The key of its failure group (see `brokers.messages.groups`). It can be empty: see `archive.group_keys`.
+    group_key = models.CharField(max_length=64, blank=True, default="")
+    place = PlaceField(max_length=10, choices=Place.choices, default=Place.HERE)
+    # When the message left the archive or the safety copies, and who removed it.
+    left_ms = models.BigIntegerField(null=True)
+    left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
+    # Tells users why the message was archived or could not be sent.
+    note = models.TextField(blank=True, default="")
+    # Why the message may already be at its target. Read it with `archive_notes.read_doubt`.
+    doubt = models.CharField(max_length=20, null=True)  # noqa: DJ001 - null in the rows that releases up to 1.1 write
+
+    objects = PlaceQuerySet.as_manager()
+    # The cache of `contents.read_content`.
+    loaded_content: RawMessage | None = None
+
+    class Meta:
+        db_table = "letters_inboxletter"
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "vhost", "queue", "place", "id"], name="inbox_queue"),
+            models.Index(fields=["broker", "vhost", "queue", "archived_ms"], name="inbox_taken"),
+            # Every read of a queue looks for these rows.
+            models.Index(
+                fields=["broker", "vhost", "queue"], condition=models.Q(acknowledged=False), name="inbox_unacked"
+            ),
+            models.Index(fields=["place", "broker", "vhost", "queue"], name="inbox_place"),
+            # With a plain index on `job` or `broker`, SQLite would prefer it and read most of the table.
+            models.Index(fields=["job"], condition=models.Q(job__isnull=False), name="inbox_job"),
+            models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="inbox_expiry"),
+            models.Index(fields=["id"], condition=models.Q(properties_size=None), name="inbox_unconverted"),
+        ]

@@ -1,0 +1,54 @@
+"""Models that record what a replay sends, and which messages fail again."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from django.db import models
+
+from brokers.jobs.models import Job
+
+
+class LedgerBatch(models.Model):
+    """A record of one batch of messages in a replay, written before the batch is published.
+
+    `entries` holds the encoded details of the messages, in the order they were read. `outcomes` has one byte per
+    message, which records what happened to it.
+    """
+
+    job = models.ForeignKey(Job, on_delete=models.CASCADE, related_name="ledger")
+    number = models.PositiveIntegerField()
+    # Unix milliseconds.
+    written_ms = models.BigIntegerField()
+    settled_ms = models.BigIntegerField(null=True)
+    entries = models.BinaryField()
+    outcomes = models.BinaryField()
+
+    class Meta:
+        db_table = "letters_ledgerpage"
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["job", "number"], name="ledger_page"),
+        ]
+
+
+class ReplayEdit(models.Model):
+    """The edited message that a replay sends, encrypted with the installation's key."""
+
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+")
+    sealed = models.BinaryField()
+
+
+class RepeatFailure(models.Model):
+    """A replayed message that Warren has seen in a dead-letter queue. See `replay.watch.repeat_failures`."""
+
+    # A foreign key would keep older releases from deleting the job.
+    job_id = models.BigIntegerField()
+    queue = models.CharField(max_length=1020)
+    message_id = models.BinaryField()
+    # False if the message has no headers that could show whether the replay sent it.
+    is_certain = models.BooleanField()
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["job_id", "queue", "is_certain", "message_id"], name="repeat_failure"),
+        ]
