@@ -33,7 +33,8 @@ from brokers.alerts.selection import (
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, Times, create_empty_state
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
-from brokers.metrics.registry import Form, get_metric_definition
+from brokers.metrics.definition import Form
+from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objects

@@ -13,8 +13,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics import registry
+from brokers.metrics.definition import Columns, Form, MetricAggregation, MetricDefinition
 from brokers.metrics.derive import Values, compute_rolling_slope
-from brokers.metrics.registry import Columns, Form, MetricAggregation, MetricDefinition
 from brokers.metrics.series import read as series
 from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.metrics import Kind

@@ -9,7 +9,7 @@ from brokers.alerts.document import LONGEST_WINDOW_MS
 from brokers.alerts.prometheus.conditions import Threshold
 from brokers.alerts.prometheus.promql import NotConvertibleError
 from brokers.core.units.durations import format_rule_duration
-from brokers.metrics.registry import NOW_SPAN_S
+from brokers.metrics.derived_metrics import NOW_SPAN_S
 
 _AVERAGES: Final = {"rate", "increase", "avg_over_time", "deriv"}
 # Warren's current rate already covers this time.

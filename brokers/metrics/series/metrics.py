@@ -36,7 +36,7 @@ class MetricType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """One stored metric. `MetricDefinition` in brokers.metrics.registry lists the units."""
+    """One stored metric. `MetricDefinition` in brokers.metrics.definition lists the units."""
 
     name: str
     shape: MetricType

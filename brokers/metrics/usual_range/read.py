@@ -12,8 +12,9 @@ from numpy.typing import NDArray
 from brokers.core.by_broker import BrokerCache
 from brokers.core.clock import HOUR_MS, WEEK_MS
 from brokers.metrics.collected import read_metrics_with_collected
+from brokers.metrics.definition import Form
 from brokers.metrics.derive import Values
-from brokers.metrics.registry import Form, get_metric_definition
+from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.levels import Level, get_window_start
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Span

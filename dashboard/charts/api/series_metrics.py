@@ -13,8 +13,9 @@ from pydantic import Field
 from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.core import clock
 from brokers.core.clock import HOUR_MS
+from brokers.metrics.definition import Form, MetricDefinition
 from brokers.metrics.read import rank_objects_by_metric
-from brokers.metrics.registry import Form, MetricDefinition, list_metrics
+from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from brokers.metrics import registry
-from brokers.metrics.registry import Form, MetricAggregation, MetricDefinition
+from brokers.metrics.definition import Form, MetricAggregation, MetricDefinition
 from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.figures import UNKNOWN, Axis
 

@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, get_metric_column
-from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
+from brokers.metrics.definition import Form, MetricAggregation
+from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.gaps import has_gap_since
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.charts.plots.figures import ChartDefinition

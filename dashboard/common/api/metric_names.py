@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.metrics.registry import Form, get_metric_definition, list_metrics
+from brokers.metrics.definition import Form
+from brokers.metrics.registry import get_metric_definition, list_metrics
 from brokers.metrics.series.collected import COLLECTED_METRICS
 from brokers.metrics.series.metrics import Kind
 

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.registry import Form, get_metric_definition
+from brokers.metrics.definition import Form
+from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject

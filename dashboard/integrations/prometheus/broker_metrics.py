@@ -18,7 +18,8 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.registry import Form, MetricDefinition, list_metrics
+from brokers.metrics.definition import Form, MetricDefinition
+from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.collected import COLLECTED, COLLECTED_METRICS
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

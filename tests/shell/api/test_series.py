@@ -10,7 +10,8 @@ from urllib.parse import urlencode
 import pytest
 
 from brokers.core.units.times import parse_time_ms
-from brokers.metrics.registry import Form, list_metrics
+from brokers.metrics.definition import Form
+from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from tests.shell.api.conftest import Api, check_problem, fill

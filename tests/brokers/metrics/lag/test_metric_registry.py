@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition, list_metric_names, list_metrics
+from brokers.metrics.definition import Form, MetricAggregation
+from brokers.metrics.registry import get_metric_definition, list_metric_names, list_metrics
 from brokers.metrics.series.metrics import Kind, list_readable_metric_names
 from tests.support.cases import all_cases
 
