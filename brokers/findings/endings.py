@@ -18,8 +18,9 @@ from brokers.metrics.lag.exits.ledger import Flags
 from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.lag.statistics_interval import Floats
 from brokers.metrics.series.codec import Snapshot, Table
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 from brokers.registry.details import DOWN
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, KnownObject

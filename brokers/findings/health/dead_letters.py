@@ -11,8 +11,9 @@ from numpy.typing import NDArray
 from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.metrics.series.current import get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 
 # Growth is measured over the first span, or over the available history if it is at least as long as the second.
 _SPAN_MS, _LEAST_MS = 600_000, 60_000

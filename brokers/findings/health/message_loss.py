@@ -13,8 +13,9 @@ from numpy.typing import NDArray
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.queue_capacity import LengthLimit
 from brokers.metrics.series.current import get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestMetrics, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 
 Floats = NDArray[np.float64]
 Flags = NDArray[np.bool_]

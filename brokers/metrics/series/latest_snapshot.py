@@ -10,16 +10,13 @@ import logging
 import threading
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
-from brokers.core.clock import HOUR_MS
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
-from brokers.metrics.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.current import (
     compute_current_rate,
@@ -27,19 +24,25 @@ from brokers.metrics.series.current import (
     find_common_indexes,
     get_metric_values_for_objects,
 )
-from brokers.metrics.series.metrics import DISCARDED, RATES, SELDOM, STOCKS, Kind, list_stored_metric_names
+from brokers.metrics.series.metrics import RATES, SELDOM, STOCKS, Kind, list_stored_metric_names
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
-from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.metrics.series.rates import GAP_CADENCES, HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
+from brokers.metrics.series.reduced_snapshots import (
+    SPARK_COLUMNS,
+    SPARK_POINTS,
+    SPARK_SPAN_MS,
+    SPARK_STEP_MS,
+    TOTAL,
+    add_sparkline_point,
+    copy_snapshot_with_selected_columns,
+    load_sparklines_from_blocks,
+    select_columns_to_cache,
+)
 from brokers.metrics.series.store import load_metric_intervals
 from brokers.registry.slots import KnownObject, ObjectIndex
 
 logger = logging.getLogger(__name__)
 
-# A sparkline covers this long, with one point every SPARK_STEP_MS.
-SPARK_SPAN_MS = HOUR_MS
-SPARK_STEP_MS = 60_000
-SPARK_POINTS = SPARK_SPAN_MS // SPARK_STEP_MS + 1
 # How long snapshots are kept for current rates. For infrequent counters, this many reading intervals are kept.
 _RECENT_SPAN_MS = 130_000
 _KEPT_READINGS = 2.5
@@ -225,7 +228,7 @@ def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int)
     if begins:
         # The older part of the hour is already in blocks.
         first_ms = cache.sparks[0].at_ms if cache.sparks else at_ms
-        older = _load_sparklines_from_blocks(cache.directory.broker_id, at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, first_ms)
+        older = load_sparklines_from_blocks(cache.directory.broker_id, at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, first_ms)
         cache.sparks.extendleft(reversed(older))
     for kind, table in newest.tables.items():
         gone = directory.list_evictable_object_ids(kind, newest.at_ms)
@@ -271,56 +274,19 @@ def _load_new_snapshots(cache: _Cache, newest_id: int, at_ms: int) -> Snapshot |
     ):
         old = moments[row_id] <= at_ms - span_ms
         try:
-            snapshot = decode_snapshot(payload, metrics=_SPARK_COLUMNS if old else None)
+            snapshot = decode_snapshot(payload, metrics=SPARK_COLUMNS if old else None)
         except CorruptSnapshotError as error:
             logger.warning("Snapshot %s of broker %s can't be read: %s", row_id, broker_id, error)
             continue
         if not old:
-            cache.recent.append(_copy_snapshot_with_selected_columns(snapshot, _select_columns_to_cache, cache.recent))
+            cache.recent.append(copy_snapshot_with_selected_columns(snapshot, select_columns_to_cache, cache.recent))
             _cache_rarely_polled_gauges(cache, snapshot)
-        _add_sparkline_point(cache.sparks, snapshot)
+        add_sparkline_point(cache.sparks, snapshot)
     _prune_recent_snapshots(cache, at_ms, span_ms)
     while cache.sparks and cache.sparks[0].at_ms < at_ms - SPARK_SPAN_MS - SPARK_STEP_MS:
         cache.sparks.popleft()
     cache.newest, cache.newest_id = snapshot, newest_id
     return snapshot
-
-
-def _add_sparkline_point(sparks: deque[Snapshot], snapshot: Snapshot) -> None:
-    """Add a snapshot to the sparkline history, which keeps one snapshot per minute.
-
-    A new snapshot normally replaces an earlier one from the same minute. However, some polls skip metrics on purpose,
-    and a snapshot from such a poll doesn't replace one that has those metrics.
-    """
-    point = _copy_snapshot_with_selected_columns(snapshot, _select_sparkline_columns, sparks)
-    if sparks and sparks[-1].at_ms // SPARK_STEP_MS == snapshot.at_ms // SPARK_STEP_MS:
-        if snapshot.complete and any(
-            table.columns.keys() - point.table(kind).columns.keys() for kind, table in sparks[-1].tables.items()
-        ):
-            return
-        sparks.pop()
-    sparks.append(point)
-
-
-def _load_sparklines_from_blocks(broker_id: int, start_ms: int, end_ms: int) -> list[Snapshot]:
-    """Load the snapshots for sparklines from compacted history, one snapshot per minute."""
-    ends = range(start_ms // SPARK_STEP_MS * SPARK_STEP_MS + SPARK_STEP_MS, end_ms + SPARK_STEP_MS, SPARK_STEP_MS)
-    moments = [min(end, end_ms) - 1 for end in ends]
-    by_time: dict[int, dict[Kind, Table]] = {}
-    for kind in Kind:
-        names = sorted(_SPARK_COLUMNS.intersection(list_stored_metric_names(kind)))
-        names = [*STOCKS, COLLECTED_TOTAL] if kind is Kind.QUEUE else names
-        for moment, snapshot in zip(
-            moments, read_snapshots_at(broker_id, kind, names, moments) if names else [], strict=False
-        ):
-            if snapshot is not None and len(snapshot.table(kind).slots) and moment - snapshot.at_ms < SPARK_STEP_MS:
-                by_time.setdefault(snapshot.at_ms, {})[kind] = snapshot.table(kind)
-    points: deque[Snapshot] = deque()
-    for moment in sorted(by_time):
-        points.append(
-            _copy_snapshot_with_selected_columns(Snapshot(moment, by_time[moment]), _select_sparkline_columns, points)
-        )
-    return list(points)
 
 
 def _compute_snapshot_retention_ms(cache: _Cache) -> float:
@@ -364,59 +330,6 @@ def _cache_rarely_polled_gauges(cache: _Cache, snapshot: Snapshot) -> None:
             span_ms = _compute_cached_value_ttl_ms(max(pace_ms, cache.every_ms.get(f"{kind}.{name}", 0)))
             reading = Table(table.slots, {name: table.columns[name]})
             cache.readings[kind, name] = _CachedGaugeValue(snapshot.at_ms, snapshot.at_ms + span_ms, reading)
-
-
-_SPARK_COLUMNS = frozenset(
-    {*STOCKS, COLLECTED_TOTAL, "published", "acknowledged", "delivered", "confirmed", "connections"}
-)
-_RECENT_COLUMNS = frozenset({*RATES.values(), *DISCARDED.values(), COLLECTED_TOTAL, ARCHIVED_BEFORE})
-
-
-# The column with the total message count in reduced snapshots.
-TOTAL = "total"
-
-
-def _select_columns_to_cache(_kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
-    kept = {name: values for name, values in table.columns.items() if name in _RECENT_COLUMNS}
-    if "consumer_state" in table.columns:
-        kept["consumer_state"] = table.columns["consumer_state"].astype(np.float32)
-    return kept | _build_total_messages_column(table)
-
-
-def _build_total_messages_column(table: Table) -> dict[str, NDArray[np.float64]]:
-    if "ready" not in table.columns or "unacked" not in table.columns:
-        return {}
-    return {TOTAL: compute_total_messages(table.columns)}
-
-
-def _select_sparkline_columns(kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
-    """Return the columns of `table` that sparklines need.
-
-    For queues, only the ready and total message counts are returned, as float32 to save memory.
-    """
-    total = _build_total_messages_column(table)
-    if kind is Kind.QUEUE:
-        kept = {"ready": table.columns["ready"]} if "ready" in table.columns else {}
-        if COLLECTED_TOTAL in table.columns and not np.isnan(table.columns[COLLECTED_TOTAL]).all():
-            kept[COLLECTED_TOTAL] = table.columns[COLLECTED_TOTAL]
-        return {name: values.astype(np.float32) for name, values in (kept | total).items()}
-    return {name: values for name, values in table.columns.items() if name in _SPARK_COLUMNS} | total
-
-
-def _copy_snapshot_with_selected_columns(
-    snapshot: Snapshot, columns: Callable[[Kind, Table], dict[str, NDArray[np.float64]]], before: deque[Snapshot]
-) -> Snapshot:
-    """Return a copy of a snapshot with only the columns that the `columns` callback returns.
-
-    To save memory, unchanged ID arrays are shared with the previous snapshot, `before[-1]`.
-    """
-    last = before[-1].tables if before else {}
-    tables = {}
-    for kind, table in snapshot.tables.items():
-        previous = last.get(kind)
-        slots = previous.slots if previous is not None and np.array_equal(previous.slots, table.slots) else table.slots
-        tables[kind] = Table(slots, columns(kind, table))
-    return Snapshot(snapshot.at_ms, tables, snapshot.complete)
 
 
 # The broker itself is not in the registry. Its only row has slot 0.

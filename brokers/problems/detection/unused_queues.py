@@ -16,8 +16,9 @@ from brokers.findings.health.problem import Code
 from brokers.findings.health.text.work import get_queue_work
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 
 # A new queue's statistics can lag for this long.
 _UNRELIABLE_MS = 30_000

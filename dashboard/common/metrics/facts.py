@@ -15,9 +15,10 @@ from numpy.typing import NDArray
 from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
 from brokers.findings.health.summary import NAN
 from brokers.metrics.series.current import get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import SPARK_STEP_MS, LatestMetrics, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import RATES, SELDOM, Kind
 from brokers.metrics.series.rates import GAP_CADENCES, compute_rates_with_forward_fill, forward_fill_gauge
+from brokers.metrics.series.reduced_snapshots import SPARK_STEP_MS
 from brokers.polling.pacing.reasons import redact_cluster_details
 from brokers.polling.state import BrokerState
 from brokers.rabbitmq.errors import build_grant_command

@@ -15,8 +15,9 @@ from brokers.metrics.lag.exits.routes import ExitSettings
 from brokers.metrics.lag.statistics_interval import BEAT_MS
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import DISCARDED, Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 # A consumer can finish this many messages without a trace, just before its queue or node stops.

@@ -12,9 +12,10 @@ from brokers.metrics.lag.statistics_interval import Floats
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.collected import COLLECTED_TOTAL
 from brokers.metrics.series.current import compute_total_messages, get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.metrics.series.past_snapshots import read_snapshots_at
+from brokers.metrics.series.reduced_snapshots import TOTAL
 
 Slots = NDArray[np.uint32]
 OUTFLOWS = ("delivered", "acknowledged")

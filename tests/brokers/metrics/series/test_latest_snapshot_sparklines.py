@@ -10,9 +10,10 @@ import pytest
 from brokers.core import by_broker
 from brokers.metrics.series import latest_snapshot as module
 from brokers.metrics.series import upkeep
-from brokers.metrics.series.latest_snapshot import SPARK_POINTS, get_latest_snapshot
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
+from brokers.metrics.series.reduced_snapshots import SPARK_POINTS
 from brokers.registry.models import Broker
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 

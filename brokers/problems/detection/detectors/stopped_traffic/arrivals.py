@@ -8,8 +8,9 @@ from brokers.core.clock import MINUTE_MS
 from brokers.metrics.lag.queue_trends import Flags, Floats
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import get_metric_values_for_objects
-from brokers.metrics.series.latest_snapshot import TOTAL, LatestSnapshot
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
 
 
 def count_arrivals(before: Table, after: Table) -> Floats:
