@@ -23,7 +23,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.cluster.queries.nodes.page import build_broker_page
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.overview.queries.totals import (

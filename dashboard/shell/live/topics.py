@@ -29,7 +29,7 @@ from dashboard.charts.queries.page import build_chart_page, build_live_update_fo
 from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
 from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.cluster.queries.status_page import build_status_page
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.batch import run_query_or_reuse_stale_result

@@ -20,7 +20,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.lists.csv_export import export_list_csv
 from dashboard.common.lists.listing import Listing
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.core.responses import CSV, build_download_response
 from dashboard.messages.lists.listing import DEAD_LETTERS
 from dashboard.messages.views.group_overview import build_group_overview

@@ -19,7 +19,7 @@ from brokers.polling.models import PollState
 from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.messages.lists import last_day
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery

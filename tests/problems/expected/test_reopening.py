@@ -11,7 +11,7 @@ from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.findings.health.models import Expectation, NewestOnly
 from brokers.polling.models import PollState
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.topology.lists.exchanges import EXCHANGES
 from tests.alerts.rows import make_rule
 from tests.support.builders import EVERYTHING

@@ -19,7 +19,7 @@ from brokers.polling import poll
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.common.lists.page import build_list_page
+from dashboard.common.lists.page_builder import build_list_page
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
