@@ -15,7 +15,8 @@ from brokers.messages.identity import COUNT_HEADERS
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.peeking import PeekedMessage, peek_queue
+from brokers.messages.peek_report import PeekedMessage
+from brokers.messages.peeking import peek_queue
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start

@@ -12,7 +12,8 @@ from typing import Final
 
 from brokers.messages.content.reading import Content, ContentReader, load_content_reader
 from brokers.messages.groups import Group
-from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
+from brokers.messages.peek_report import PeekedMessage, PeekReport
+from brokers.messages.peeking import peek_queue
 from brokers.messages.replay import dead_lettered_again
 from brokers.messages.streams import Start
 from brokers.registry.models import Broker

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from brokers.messages.cipher import seal, unseal
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 
 _IN_MEMORY = 8 << 20
 

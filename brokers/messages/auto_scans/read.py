@@ -14,12 +14,13 @@ from typing import Any, Final
 from brokers.core import clock, leases
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
-from brokers.messages import facts, peeking, queue_lock
+from brokers.messages import facts, queue_lock
 from brokers.messages.archive_storage import read_delivery_count
 from brokers.messages.auto_scans import budget, give_way, safety
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
+from brokers.messages.peek_report import PeekedMessage, PeekReport, build_peeked_message
 from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
@@ -43,9 +44,7 @@ class _UnsafeError(Exception):
         self.obstacle = obstacle
 
 
-def read_whole_queue(
-    running: RunningJob, broker: Broker, each: Callable[[peeking.PeekedMessage], None]
-) -> peeking.PeekReport:
+def read_whole_queue(running: RunningJob, broker: Broker, each: Callable[[PeekedMessage], None]) -> PeekReport:
     """Pass all of a queue's messages to `each`. If that is unsafe or a user needs the queue, raise StopJob."""
     vhost, queue = running.params["vhost"], running.params["queue"]
     row = AutoScanQueue.objects.filter(broker=broker, vhost=vhost, queue=queue)
@@ -74,7 +73,7 @@ def read_whole_queue(
         pause_ms = budget.compute_pause_ms(read.requested, read.size)
         AutoScanSchedule.objects.filter(broker=broker).update(due_ms=clock.now_ms() + pause_ms)
     for position, message in enumerate(read.messages, 1):
-        each(peeking.build_peeked_message(position, message, read_delivery_count(message)))
+        each(build_peeked_message(position, message, read_delivery_count(message)))
     return report
 
 
@@ -116,7 +115,7 @@ class _Read:
         self._vhost: str = running.params["vhost"]
         self._queue: str = running.params["queue"]
 
-    def run(self) -> peeking.PeekReport:
+    def run(self) -> PeekReport:
         broker, vhost, queue = self._broker, self._vhost, self._queue
         # A replay that resumes relies on the redelivered flags, which a scan would set.
         if Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE).exists():
@@ -131,7 +130,7 @@ class _Read:
             with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: automatic scan") as connection:
                 self._read_and_requeue(connection, info, hold)
         found = replace(info.facts, ready=len(self.messages), consumers=0)
-        return peeking.PeekReport(found, build_peek_plan(found), count=len(self.messages))
+        return PeekReport(found, build_peek_plan(found), count=len(self.messages))
 
     def _read_and_requeue(self, connection: Connection, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> None:
         channel, name = connection.channel(), self._queue.encode()

@@ -11,7 +11,7 @@ from collections import defaultdict
 
 from brokers.messages import peeking
 from brokers.messages.memory_budget import count_messages_that_fit
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.read_decision import PeekRefusedError, decide_read

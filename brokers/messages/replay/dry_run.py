@@ -17,6 +17,7 @@ from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
@@ -84,7 +85,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         max_count = SEARCHED_AT_MOST
     archived = 0
 
-    def add_to_forecast(message: peeking.PeekedMessage) -> None:
+    def add_to_forecast(message: PeekedMessage) -> None:
         nonlocal archived
         if message.archive_id is not None:
             archived += 1

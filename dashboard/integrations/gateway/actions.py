@@ -11,7 +11,7 @@ from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
-from brokers.messages.peeking import PeekReport
+from brokers.messages.peek_report import PeekReport
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse

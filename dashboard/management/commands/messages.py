@@ -18,7 +18,7 @@ from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.export import to_peeked_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.publish import PublishStatus
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.safety_copies import describe_new_copies, get_queue_copies

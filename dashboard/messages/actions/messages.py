@@ -20,7 +20,7 @@ from brokers.messages.errors import ArchiveFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
-from brokers.messages.peeking import PeekReport
+from brokers.messages.peek_report import PeekReport
 from brokers.messages.peeking import peek_queue as run_peek
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_lock import QueueBusyError

@@ -11,7 +11,7 @@ from typing import IO
 from brokers.core.text_encoding import FileError
 from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage, read_message_file
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.publish import PublishOutcome, check_publish_target
 from brokers.messages.publish_checks import check_message
 from brokers.messages.spool import Spool

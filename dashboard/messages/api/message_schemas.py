@@ -15,7 +15,7 @@ from brokers.messages.export import to_peeked_message
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekPlan, QueueProperties, needs_policy_consent
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.common.confirmations.api import Confirmable, PreviewOut

@@ -20,6 +20,7 @@ from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.messages import archiving, peeking, queue_lock
 from brokers.messages.peek_planning import CrashProtection
+from brokers.messages.peek_report import PeekedMessage
 from brokers.rabbitmq.connect import permission_levels
 from brokers.rabbitmq.connect.amqp_steps import run_amqp_checks
 from brokers.rabbitmq.connect.features import GrantedPermissions, check_available_features
@@ -93,7 +94,7 @@ class Features:
 
     def peek(self) -> None:
         self.shop.dead_letter([b"1", b"2"])
-        seen: list[peeking.PeekedMessage] = []
+        seen: list[PeekedMessage] = []
         peeking.peek_queue(self.row, self.vhost, "dead", 2, each=seen.append, allow_policy=False)
         assert len(seen) == 2
         assert len(archiving.archive_messages(self.row, self.vhost, "dead", 1, "").ids) == 1

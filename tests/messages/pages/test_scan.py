@@ -8,7 +8,8 @@ from brokers.messages import groups
 from brokers.messages import scan as scanning
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.peek_planning import QueueProperties, build_peek_plan
-from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
+from brokers.messages.peek_report import PeekedMessage, PeekReport
+from brokers.messages.peeking import peek_queue
 from brokers.messages.scan import (
     MOST_GROUPS,
     FailureGroupCounter,

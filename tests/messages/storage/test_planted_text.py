@@ -22,7 +22,7 @@ from brokers.jobs.services import create_job
 from brokers.messages import safety_copies, spool
 from brokers.messages.archive import space, upkeep
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peeking import PeekedMessage
+from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.replay.attachment import Attachment, load_attachment, save_attachment
 from brokers.messages.replay.spec import Edit, Spec, Target
 from brokers.messages.scans.archive import list_archives, update_archive_scan
