@@ -16,6 +16,8 @@ logger = logging.getLogger(__name__)
 _COUNT_WITHIN_S = 3.0
 # How long to wait for the next requeued message. A quorum queue counts them after a short delay.
 _BACK_WITHIN_S = 2.0
+# The same wait, when counting the messages that a replay left in the queue.
+_COUNTING_S = 3.0
 
 
 def fetch_queue_counts(connection: Connection, queue: str) -> tuple[int | None, int]:
@@ -57,3 +59,22 @@ def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
             clock.sleep(0.01)
     except BrokerError as error:
         logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.detail)
+
+
+def count_remaining_messages(connection: Connection, queue: bytes, least: int) -> int:
+    """Count a queue's ready messages, waiting briefly for the count to reach `least`.
+
+    The wait is needed because requeued messages take a moment to appear in a quorum queue's count. If the user lacks
+    permission to query the queue, return `least`.
+    """
+    channel = connection.get_request_channel()
+    back, since = -1, clock.monotonic()
+    try:
+        # Keep waiting for as long as the count keeps rising.
+        while (ready := channel.fetch_queue_counts(queue)[0]) < least and clock.monotonic() - since < _COUNTING_S:
+            if ready > back:
+                back, since = ready, clock.monotonic()
+            clock.sleep(0.05)
+    except ForbiddenError:
+        return least
+    return ready

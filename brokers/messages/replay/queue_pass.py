@@ -9,7 +9,7 @@ from brokers.core import clock
 from brokers.jobs.running_job import RunningJob, StopJob
 from brokers.messages import facts, unacked
 from brokers.messages.errors import ReplayError
-from brokers.messages.queue_counts import fetch_queue_counts
+from brokers.messages.queue_counts import count_remaining_messages, fetch_queue_counts
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
 from brokers.messages.replay.crash_loss import can_lose_dead_letters
@@ -20,6 +20,7 @@ from brokers.messages.replay.departures import (
 )
 from brokers.messages.replay.disk_write import DiskWriteWait, SourceWriteWait, delays_writes
 from brokers.messages.replay.intake import ReplayLimits
+from brokers.messages.replay.missing_messages import MissingMessages
 from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.pass_plan import PassPlan, count_covered_messages, plan_pass
@@ -30,11 +31,10 @@ from brokers.messages.replay.state import ReplayState, edit_state, load_state, r
 from brokers.messages.replay.watch.monitor import SourceRead
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
-_COUNTING_S = 3.0
 # How long to wait for a queue that has messages but isn't delivering them.
 _HELD_AT_MOST_S = 75.0
 _ASKED_AGAIN_AFTER_S = 2.0
@@ -57,32 +57,14 @@ class QueueReplayAttempt(ReplayAttempt):
         self._were_all_nodes_up = False
         # Whether the broker had received all earlier acks when the current pass began.
         self._were_acks_received = True
-        self._missing = 0
-        # The number of in-doubt messages that were assumed to be redeliveries.
-        self._assumed_redeliveries = 0
-        self._reasons: list[str] = []
+        self._missing = MissingMessages()
 
     @property
     def _state(self) -> ReplayState:
         return load_state(self.running.progress)
 
     def describe_disappeared_messages(self) -> str:
-        """Describe the messages that disappeared from the queue during the replay, or return an empty string."""
-        if self._missing <= 0:
-            return ""
-        messages, were, are = f"{self._missing:,} messages are", "they were", "are"
-        if self._missing == 1:
-            messages, were, are = "1 message is", "it was", "is"
-        detail = f"{messages} missing: {were} in the queue when the replay started, but {are} no longer there"
-        # A redelivered message can't be distinguished from an identical one that was never sent.
-        places = []
-        if self._assumed_redeliveries:
-            places.append("the messages in doubt")
-        if self._state.has_copied_redeliveries:
-            places.append("the safety copies")
-        if places:
-            detail = f"Up to {detail}, or {are} among {' or '.join(places)}"
-        return " ".join(["", f"{detail}.", *self._reasons])
+        return self._missing.describe(self._state)
 
     def run(self) -> bool:
         """Replay messages from the queue, and return whether the replay is complete."""
@@ -126,9 +108,9 @@ class QueueReplayAttempt(ReplayAttempt):
                 state.has_lost_connection = True
             raise
         finally:
-            if self._missing and source is not None:
-                self._missing = max(0, self._missing - source.hold.rescued)
-                running.save_progress(counts={"missing": self._missing})
+            if self._missing.count and source is not None:
+                self._missing.count = max(0, self._missing.count - source.hold.rescued)
+                running.save_progress(counts={"missing": self._missing.count})
             self._update_archived_count(0 if source is None else source.hold.rescued + source.stored)
             self._recount_safety_copies()
 
@@ -224,7 +206,7 @@ class QueueReplayAttempt(ReplayAttempt):
         self, source: QueueSource, reading: Connection, plan: PassPlan, mover: MessageMover
     ) -> None:
         """Count the expected messages that the last pass never received as unacked or missing. Raises ReplayError."""
-        self._assumed_redeliveries = self.running.counts["total"] - plan.total
+        self._missing.assumed_redeliveries = self.running.counts["total"] - plan.total
         newly_held = max(0, self._update_unacked_count(source, reading) - self._state.unacked_at_start)
         if newly_held and self._may_have_stranded_messages(source):
             raise ReplayError(
@@ -389,21 +371,10 @@ class QueueReplayAttempt(ReplayAttempt):
         return False
 
     def _record_disappeared_messages(self, source: QueueSource, missing: int) -> None:
-        """Record how many messages disappeared before the replay reached them, and the likely reasons."""
-        self._missing = missing
-        self._reasons = []
         archived = self.count_messages_archived_since_start()
         restarted_ms = fetch_last_restart_ms(self.source)
-        if archived:
-            self._reasons.append(f"{archived:,} {'was' if archived == 1 else 'were'} archived in the meantime.")
-        if restarted_ms is not None and restarted_ms >= (self.running.job.started_ms or 0):
-            self._reasons.append(
-                "RabbitMQ restarted in the meantime, which loses messages that were not yet written to disk."
-            )
-        if source.info.facts.expires_ms is not None:
-            self._reasons.append("Messages in this queue have a TTL and may have expired.")
-        if source.info.facts.consumers:
-            self._reasons.append("The queue has consumers, which may have received the messages.")
+        has_restarted = restarted_ms is not None and restarted_ms >= (self.running.job.started_ms or 0)
+        self._missing.record(source, missing, archived, has_restarted=has_restarted)
 
 
 def _has_read_too_few(source: QueueSource, plan: PassPlan, taken: int, redeliveries: int) -> bool:
@@ -413,22 +384,3 @@ def _has_read_too_few(source: QueueSource, plan: PassPlan, taken: int, redeliver
     if taken >= plan.to_send and not redeliveries:
         return False
     return source.read_count < plan.to_read_now + redeliveries
-
-
-def count_remaining_messages(connection: Connection, queue: bytes, least: int) -> int:
-    """Count a queue's ready messages, waiting briefly for the count to reach `least`.
-
-    The wait is needed because requeued messages take a moment to appear in a quorum queue's count. If the user lacks
-    permission to query the queue, return `least`.
-    """
-    channel = connection.get_request_channel()
-    back, since = -1, clock.monotonic()
-    try:
-        # Keep waiting for as long as the count keeps rising.
-        while (ready := channel.fetch_queue_counts(queue)[0]) < least and clock.monotonic() - since < _COUNTING_S:
-            if ready > back:
-                back, since = ready, clock.monotonic()
-            clock.sleep(0.05)
-    except ForbiddenError:
-        return least
-    return ready

@@ -10,6 +10,7 @@ from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
 from brokers.messages.memory_budget import REORDERED
+from brokers.messages.queue_counts import count_remaining_messages
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
@@ -20,7 +21,7 @@ from brokers.messages.replay.dead_lettered_again import describe_replay_result, 
 from brokers.messages.replay.departures import fetch_last_restart_ms
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import ReplayRateLimiter
-from brokers.messages.replay.queue_pass import QueueReplayAttempt, count_remaining_messages
+from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.replay_pass import BROKER_REMOVED
 from brokers.messages.replay.result_warnings import list_warnings
 from brokers.messages.replay.spec import Spec, parse_replay_spec

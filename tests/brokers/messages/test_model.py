@@ -196,7 +196,7 @@ def model(monkeypatch):
     monkeypatch.setattr(run, "_sleep_interruptibly", lambda running, _: running.raise_if_stop_requested())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
     monkeypatch.setattr(queue_counts, "_BACK_WITHIN_S", 0.0)
-    monkeypatch.setattr(queue_pass, "_COUNTING_S", 0.0)
+    monkeypatch.setattr(queue_counts, "_COUNTING_S", 0.0)
     return made
 
 
