@@ -74,6 +74,12 @@ class FakeServer:
 
 
 @pytest.fixture
+def server(page: Page) -> FakeServer:
+    page.clock.install()
+    return FakeServer(page)
+
+
+@pytest.fixture
 def bare_page(page: Page) -> Callable[[str], Page]:
     """Return a function that loads HTML with Warren's scripts and no real server."""
 

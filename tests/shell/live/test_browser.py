@@ -17,8 +17,8 @@ from playwright.sync_api import BrowserContext, Page, expect
 
 from brokers.metrics.series.codec import decode_snapshot
 from brokers.metrics.series.metrics import Kind
+from tests.shell.live.pages import HIDE
 from tests.shell.live.switch import Switch
-from tests.shell.live.test_page import HIDE
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.warren.browser import BrowserErrors, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer

@@ -8,10 +8,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.shell.live.conftest import HOST, FakeServer
-from tests.shell.live.test_page import Show, make_cell, render_main, render_table, server
+from tests.shell.live.pages import Show, make_cell, render_main, render_table
 from tests.support.warren.browser import BrowserErrors
-
-__all__ = ["server"]
 
 pytestmark = pytest.mark.browser
 
