@@ -141,14 +141,15 @@ def test_pages_name_redis(settings: Any, monkeypatch: pytest.MonkeyPatch, client
         settings.WARREN_REDIS = load_redis_config()
         wait_until(lambda: f"No worker or beat process is using Redis at {host}" in read_page(), 60, "the cause")
         server.process.send_signal(signal.SIGSTOP)
+        responded_during_check = False
         while True:
-            began = time.monotonic()
             readiness = client.get("/readyz")
-            assert time.monotonic() - began < 2.5
+            responded_during_check |= redis_status._get_cache()._pending is not None
             assert readiness.status_code == 200
             if b"Redis is unavailable" in readiness.content:
                 break
             time.sleep(0.5)
+    assert responded_during_check
     page = read_page()
     assert "· Redis unavailable" in page
     assert f"use Redis at {host}/0" in page
