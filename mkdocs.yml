@@ -27,59 +27,58 @@ validation:
 nav:
   - Start:
       - Welcome: index.md
-      - Ten-minute tour: guides/start/tour.md
-      - Add brokers: guides/start/brokers.md
-      - Setup checklist: guides/start/setup.md
-      - Navigation: guides/start/navigation.md
+      - guides/start/tour.md
+      - guides/start/brokers.md
+      - guides/start/setup.md
+      - guides/start/navigation.md
+  - Main jobs:
+      - guides/queues.md
+      - guides/dead-letters.md
+      - guides/alerts.md
+      - guides/access.md
   - Monitor:
       - guides/monitor/overview.md
-      - guides/queues.md
       - guides/monitor/problems.md
       - guides/monitor/expected.md
-      - reference/detection.md
       - guides/monitor/charts.md
       - guides/monitor/timeline.md
-      - guides/alerts.md
       - guides/monitor/notifications.md
       - guides/monitor/teams.md
       - guides/monitor/probe.md
   - Messages:
-      - guides/dead-letters.md
+      - guides/messages/peeking.md
       - guides/messages/automatic-scans.md
-      - reference/replays.md
-      - reference/message-storage.md
       - guides/messages/watch-live.md
       - guides/messages/publishing.md
-      - reference/libraries.md
       - guides/messages/decoding.md
+      - guides/messages/masking.md
   - Manage:
       - guides/manage/changes.md
       - guides/manage/definitions.md
       - guides/manage/upgrade-readiness.md
       - guides/manage/topology.md
-      - guides/access.md
       - guides/manage/usage.md
       - guides/manage/access-reviews.md
   - Deploy:
       - guides/deploy/running.md
-      - Containers: repository/docker/README.md
+      - repository/docker/README.md
       - guides/deploy/kubernetes.md
       - guides/deploy/infrastructure.md
       - guides/deploy/backup.md
+      - guides/deploy/upgrade.md
       - guides/deploy/status.md
       - guides/deploy/troubleshooting.md
   - Secure:
       - guides/secure/members.md
       - guides/secure/sso.md
-      - guides/messages/masking.md
       - guides/secure/audit.md
-      - Security model: repository/SECURITY.md
   - Integrate:
       - guides/integrate/api.md
       - guides/integrate/prometheus.md
       - guides/integrate/command-line.md
       - guides/integrate/gateway.md
   - Reference:
+      - reference/limits.md
       - reference/settings.md
       - reference/metrics.md
       - reference/units.md
@@ -90,14 +89,67 @@ nav:
       - reference/versions.md
       - reference/parity.md
       - reference/stability.md
+      - repository/benchmarks/README.md
       - repository/CHANGELOG.md
-  - Develop:
-      - repository/CONTRIBUTING.md
+  - Reference › Monitor:
+      - reference/monitor/queue-states.md
+      - reference/monitor/overview.md
+      - reference/monitor/navigation.md
+      - reference/monitor/problems.md
+      - reference/monitor/detection.md
+      - reference/monitor/expected.md
+      - reference/monitor/dashboards.md
+      - reference/monitor/timeline.md
+      - reference/monitor/alert-rules.md
+      - reference/monitor/prometheus-rules.md
+      - reference/monitor/notifications.md
+      - reference/monitor/teams.md
+      - reference/monitor/probe.md
+  - Reference › Messages:
+      - reference/messages/peeking.md
+      - reference/messages/scans.md
+      - reference/messages/automatic-scans.md
+      - reference/messages/replays.md
+      - reference/messages/message-storage.md
+      - reference/messages/live-taps.md
+      - reference/messages/message-files.md
+      - reference/messages/libraries.md
+      - reference/messages/decoding.md
+      - reference/messages/masking.md
+  - Reference › Manage:
+      - reference/manage/operations.md
+      - reference/manage/definitions.md
+      - reference/manage/topology.md
+      - reference/manage/upgrade-checks.md
+      - reference/manage/access.md
+      - reference/manage/usage.md
+      - reference/manage/access-reviews.md
+  - Reference › Deploy:
+      - reference/deploy/broker-connections.md
+      - reference/deploy/processes.md
+      - reference/deploy/helm-values.md
+      - reference/deploy/backups.md
+      - reference/deploy/system-problems.md
+  - Reference › Secure:
+      - reference/secure/roles.md
+      - reference/secure/sso.md
+      - reference/secure/audit-log.md
+      - Security model: repository/SECURITY.md
+  - Reference › Integrate:
+      - reference/integrate/api-conventions.md
+      - reference/integrate/command-output.md
+      - reference/integrate/exported-metrics.md
+      - reference/integrate/gateway-requests.md
+      - reference/integrate/live-protocol.md
+  - Design:
       - design/architecture.md
       - design/polling.md
       - design/tasks.md
       - design/history.md
       - design/lag.md
       - design/messages.md
+      - design/notifications.md
+      - design/access.md
       - design/pages.md
-      - repository/benchmarks/README.md
+      - design/deployment.md
+      - repository/CONTRIBUTING.md

@@ -79,7 +79,7 @@ def take_all(page: Page) -> None:
     page.keyboard.type("purge orders")
     save(page, "palette", "#palette-options >> text=orders.export")
     page.goto(f"{BROKER}/dead-letters?vhost=shop")
-    page.get_by_role("link", name="SocketTimeoutException").first.click()
+    page.get_by_role("link", name="ProviderUnavailableError").first.click()
     save(page, "dead-letters", "h2:text-is('Sample messages')")
     page.goto(f"{BROKER}/topology?vhost=shop&exchange=payments&key=capture.card")
     page.wait_for_selector("text=Waiting for the broker", state="detached")

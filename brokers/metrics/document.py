@@ -5,7 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brokers.metrics.registry import Form, MetricAggregation, MetricDefinition, list_metrics
+from brokers.metrics.definition import Form, MetricAggregation, MetricDefinition
+from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind
 
 _HEAD = """\
@@ -74,7 +75,7 @@ minute or less often, so a burst that was consumed immediately appears as steady
 
 | `consumer_state` | Name | Condition |
 |---|---|---|
-| 0 | idle | There is nothing to consume: the queue is empty and inactive, or holds only delayed or dead-lettered messages, or those of an [intermittent](detection.md#work-patterns) client |
+| 0 | idle | There is nothing to consume: the queue is empty and inactive, or holds only delayed or dead-lettered messages, or those of an [intermittent](monitor/detection.md#work-patterns) client |
 | 1 | ok | Consumers are keeping up or reducing the backlog |
 | 2 | falling behind | Consumers are acking, but the backlog has been growing for several polls and exceeds its normal fluctuation |
 | 3 | starved by prefetch (*Limited by prefetch*) | Messages are waiting, consumers are at their prefetch limit, and each message is held for only about one round trip |

@@ -68,7 +68,13 @@ PROBLEMS = Section(
     on_phone=True,
     manual="guides/monitor/problems.html",
 )
-REPLAYS = Page("Replays", "replays", "broker_replays", ("replay*", "new_replay"), manual="reference/replays.html")
+REPLAYS = Page(
+    "Replays",
+    "replays",
+    "broker_replays",
+    ("replay*", "new_replay"),
+    manual="guides/dead-letters.html#replay-the-messages",
+)
 DEAD_LETTERS = Section(
     "Dead letters",
     "dead",
@@ -157,7 +163,12 @@ SECTIONS = (
         (
             _build_list_page("Connections", "connections", "connection"),
             _build_list_page("Channels", "channels"),
-            Page("Publishers", "publishers", "broker_publishers", manual="guides/monitor/overview.html#publishers"),
+            Page(
+                "Publishers",
+                "publishers",
+                "broker_publishers",
+                manual="guides/monitor/overview.html#find-failing-publishers",
+            ),
         ),
         manual="guides/queues.html#find-the-client",
     ),
@@ -172,7 +183,7 @@ SECTIONS = (
                 "Policies",
                 of_broker="policies",
                 subpages=("policy*",),
-                manual="guides/manage/changes.html#policies",
+                manual="guides/manage/changes.html#set-a-policy",
                 key="y",
             ),
             _build_list_page("Shovels and federation", "shovels"),
@@ -214,7 +225,7 @@ SECTIONS = (
             Page("Dashboards", "dashboards", subpages=("dashboard*",), scope_in_query=True, scoped_subpage="dashboard"),
             Page("Charts", "charts", scope_in_query=True, manual="guides/monitor/charts.html", key="h"),
         ),
-        manual="guides/monitor/charts.html#dashboards",
+        manual="guides/monitor/charts.html#build-a-dashboard",
     ),
     Section(
         "Cluster",
@@ -239,7 +250,7 @@ SECTIONS = (
                 ("*load_test*",),
                 Rights.can_see_whole_broker,
                 ignores_vhost=True,
-                manual="guides/monitor/probe.html#load-test",
+                manual="guides/monitor/probe.html#run-a-load-test",
             ),
         ),
         manual="guides/queues.html#check-the-cluster",

@@ -16,13 +16,13 @@ command-line.html: guides/integrate/command-line.html
 dead-letters.html: guides/dead-letters.html
 decoding.html: guides/messages/decoding.html
 definitions.html: guides/manage/definitions.html
-detection.html: reference/detection.html
+detection.html: reference/monitor/detection.html
 gateway.html: guides/integrate/gateway.html
 glossary.html: reference/glossary.html
 guides/permissions.html: access.html
 infrastructure.html: guides/deploy/infrastructure.html
 kubernetes.html: guides/deploy/kubernetes.html
-libraries.html: reference/libraries.html
+libraries.html: reference/messages/libraries.html
 masking.html: guides/messages/masking.html
 measures.html: reference/metrics.html
 members.html: guides/secure/members.html
@@ -35,9 +35,9 @@ problems.html: guides/monitor/problems.html
 prometheus.html: guides/integrate/prometheus.html
 publishing.html: guides/messages/publishing.html
 queues.html: guides/queues.html
-replays.html: reference/replays.html
+replays.html: reference/messages/replays.html
 running.html: guides/deploy/running.html
-second-factor.html: guides/secure/members.html#second-factor
+second-factor.html: guides/secure/members.html#set-up-a-second-factor
 settings.html: reference/settings.html
 sso-providers.html: guides/secure/sso.html#provider-guides
 sso.html: guides/secure/sso.html
@@ -50,5 +50,5 @@ troubleshooting.html: guides/deploy/troubleshooting.html
 units.html: reference/units.html
 upgrade-readiness.html: guides/manage/upgrade-readiness.html
 usage.html: guides/manage/usage.html
-usual-range.html: guides/alerts.html#the-usual-range
+usual-range.html: guides/alerts.html#alert-on-the-usual-range
 versions.html: reference/versions.html

@@ -161,7 +161,7 @@ def test_demo_dead_letters_have_several_causes(demo: DashboardServer, folder: Pa
 
 def test_the_manuals_demo_commands_succeed(demo, folder, tmp_path):
     wait_for_condition(folder, BROKER, Condition.LIVE, 120, lambda: demo.log[-4000:])
-    pages = ("start/tour", "access", "alerts", "dead-letters")
+    pages = ("start/tour", "access", "alerts", "dead-letters", "queues")
     text = "".join((BASE_DIR / f"docs/guides/{page}.md").read_text() for page in pages)
     commands = re.findall(r"^warren (.*demo-shop.*|rules (?:export|apply) rules\.yaml.*)", text, re.MULTILINE)
     assert commands

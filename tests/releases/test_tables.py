@@ -13,7 +13,7 @@ from tests.releases.catalog import ROLLING, read_data
 from tests.releases.tables import Table, find_breaking_changes, read_tables
 from tests.support.warren.dashboard_server import copy_migrated_database
 
-# 1.1 released these foreign keys, and relies on them. docs/guides/deploy/running.md lists the deletes that 1.0 can't do
+# 1.1 released these foreign keys, and relies on them. docs/guides/deploy/upgrade.md lists the deletes that 1.0 can't do
 # meanwhile.
 RELEASED_BREAKS = {
     "ba4dd7e3": {

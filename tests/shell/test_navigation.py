@@ -108,7 +108,7 @@ def test_trials_are_hidden_from_an_administrator_of_some_vhosts():
 def test_help_follows_the_most_specific_page():
     admin = make_user("mara", Role.ADMINISTRATOR)
     manuals = {
-        "policy": "guides/manage/changes.html#policies",
+        "policy": "guides/manage/changes.html#set-a-policy",
         "charts": "guides/monitor/charts.html",
         "access_trial": "guides/manage/access-reviews.html",
         "access_user": "guides/access.html",

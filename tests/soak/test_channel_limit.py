@@ -77,7 +77,7 @@ def test_scan_and_filtered_replay_disconnect_nobody_and_keep_the_order(node, kin
 
     with node.connect(vhost) as applications:
         held = [applications.channel() for _ in range(IN_USE)]
-        # These are the numbers in docs/guides/dead-letters.md.
+        # These are the numbers in docs/reference/limits.md.
         with expect_usage(node, vhost, connections=2, channels=10):
             assert scan_queue(row, vhost, limit=COUNT).count == COUNT
         with expect_usage(node, vhost, connections=4, channels=13):

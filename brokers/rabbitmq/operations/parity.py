@@ -43,7 +43,7 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 | Get messages | *Peek*, which never removes a message |
 | Move messages | *Replays* return messages to their source, with progress and without loss |
 | Publish a message | *Publish*, which shows the queues that will receive the message |
-| Stream publishers, consumers and offsets | The stream's page. A super stream's exchange shows the [combined lag](detection.md#stream-consumers) |
+| Stream publishers, consumers and offsets | The stream's page. A super stream's exchange shows the [combined lag](monitor/detection.md#stream-consumers) |
 | Replicas and leader | The queue's page |
 | Declare super streams, rebalance leaders | *Cluster › Nodes › All operations* |
 | Add and delete replicas, grow and shrink | The queue's page and the node's page (RabbitMQ 3.13 and later) |
@@ -70,7 +70,7 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 | RabbitMQ | Warren |
 |---|---|
 | Users, permissions, topic permissions, limits | *Access*, with preview, undo and history |
-| Add and delete vhosts, set vhost limits | *Access*. The Cluster page shows the [usage of each limit](detection.md#limits) |
+| Add and delete vhosts, set vhost limits | *Access*. The Cluster page shows the [usage of each limit](monitor/detection.md#limits) |
 | Default queue type, tracing, deletion protection | The vhost's page under *Access* |
 | Restart a vhost | *Cluster › Nodes › All operations* |
 | Authentication attempts | The node's page |
@@ -100,11 +100,11 @@ Where to find each feature of the RabbitMQ management UI and `rabbitmqadmin` in 
 |---|---|
 | Charts of up to 24 hours, Grafana's RabbitMQ overview | *Dashboards › Charts* shows any [metric](metrics.md) for up to a year |
 | The common Prometheus alert rules | [Built-in rules](../guides/alerts.md), each with a backtest |
-| Alert rules on shovels and federation links | Not included. A link that is down is [a problem](detection.md#shovels-and-federation), and notifies without a rule |
+| Alert rules on shovels and federation links | Not included. A link that is down is [a problem](monitor/detection.md#shovels-and-federation), and notifies without a rule |
 
 ## Operations
 
-Each operation has a form and an [API endpoint](../guides/integrate/api.md#changing-a-broker), and is recorded in the audit log.
+Each operation has a form and an [API endpoint](integrate/api-conventions.md#operations), and is recorded in the audit log.
 
 | Operation | Description | Can it be undone? |
 |---|---|---|

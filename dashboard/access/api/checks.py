@@ -35,7 +35,7 @@ _LONGEST_S = 60
 class QuestionGiven(StrictSchema):
     """A request to check whether a RabbitMQ user may perform an operation.
 
-    See docs/guides/access.md for the fields that each operation requires.
+    See docs/reference/manage/access.md for the fields that each operation requires.
     """
 
     user: Text

@@ -25,7 +25,10 @@ MOST_CHANGES = 5_000
 
 
 class EditGiven(StrictSchema):
-    """An edit to a broker's users, vhosts or permissions. See docs/guides/access.md for each operation's fields."""
+    """An edit to a broker's users, vhosts or permissions.
+
+    See docs/reference/manage/access.md for each operation's fields.
+    """
 
     operation: Text = Field(description=f"One of {', '.join(OPERATIONS)}.")
     user: Text | None = None

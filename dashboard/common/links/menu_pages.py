@@ -94,6 +94,6 @@ RECOMMENDATIONS = Page(
     "Recommendations",
     "recommendations",
     "broker_recommendations",
-    manual="guides/monitor/problems.html#recommendations",
+    manual="guides/monitor/problems.html#review-recommendations",
 )
 ALERT_RULES = Page("Alert rules", "alert_rules", "broker_alert_rules", ("alert_rule*", "alert_templates"))

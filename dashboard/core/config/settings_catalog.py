@@ -105,7 +105,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_BROKER_CONFIG",
-            "A [JSON list of brokers](../guides/deploy/kubernetes.md#broker-configuration-without-helm) with any of "
+            "A [JSON list of brokers](deploy/helm-values.md#broker-configuration-without-helm) with any of "
             "their settings, "
             "and credentials from files. Applied at every start, like `WARREN_BROKERS`",
         ),
@@ -156,14 +156,15 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REQUIRE_SECOND_FACTOR",
-            "The lowest role that requires a [second factor](../guides/secure/members.md#second-factor): `viewer`, "
+            "The lowest role that requires a [second factor](../guides/secure/members.md#set-up-a-second-factor): "
+            "`viewer`, "
             "`operator` or "
             "`administrator`",
             "Optional for everyone",
         ),
         Setting(
             "WARREN_SESSION_MAX_HOURS",
-            "Hours from sign-in until a [session](../guides/secure/members.md#sessions) ends",
+            "Hours from sign-in until a [session](../guides/secure/members.md#end-a-session) ends",
             "336 (14 days)",
         ),
         Setting(
@@ -216,7 +217,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Trusted proxy": (
         Setting(
             "WARREN_PROXY_AUTH_NETWORKS",
-            "Enables [sign-in through a proxy](../guides/secure/sso.md#trusted-proxy) at these IP addresses or "
+            "Enables [sign-in through a proxy](../guides/secure/sso.md#sign-in-through-a-proxy) at these IP "
+            "addresses or "
             "networks",
         ),
         Setting(
@@ -232,7 +234,8 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Audit log": (
         Setting(
             "WARREN_AUDIT_FORWARD",
-            "Where the audit log is [forwarded](../guides/secure/audit.md#forwarding): `stdout`, `syslog://host:port`, "
+            "Where the audit log is [forwarded](../guides/secure/audit.md#forward-the-log): `stdout`, "
+            "`syslog://host:port`, "
             "`syslog+tls://host:port` or a webhook URL",
         ),
         Setting("WARREN_AUDIT_FORWARD_AUTHORIZATION", "The webhook's `Authorization` header, such as `Bearer abc123`"),

@@ -10,7 +10,7 @@ from dashboard.shell.api.urls import api
 
 _INTRODUCTION = (
     "Paths are relative to `/api/v1`. Required parameters are **bold**. `/api/v1/openapi.json` describes every "
-    "parameter and response, and [REST API](../guides/integrate/api.md) covers authentication and conventions."
+    "parameter and response, and [API conventions](integrate/api-conventions.md) covers authentication and conventions."
 )
 
 

@@ -42,7 +42,7 @@ class TapViewer:
         self._rate_due_at = 0.0
 
     def build_update(self, search: str, *, is_paused: bool) -> dict[str, Any]:
-        """Return the fields of a `tap` frame. See docs/design/architecture.md."""
+        """Return the fields of a `tap` frame. See docs/reference/integrate/live-protocol.md."""
         session = self._session
         update: dict[str, Any] = {}
         if search != self._search:

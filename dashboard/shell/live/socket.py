@@ -1,6 +1,7 @@
 """The WebSocket at /ws/live: authentication, subscriptions and sending updates.
 
-The protocol is described in docs/design/architecture.md. Invalid input gets an error message, never a traceback.
+The protocol is described in docs/reference/integrate/live-protocol.md. Invalid input gets an error message, never a
+traceback.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 // Pure functions that look up a chart's values and gaps.
 //
-// The server decides what is a gap (brokers/metrics/series/gaps.py), and marks it with null. Only the time before the first
-// point and after the last one is judged here, by the server's limit, `chart.gap`.
+// The server decides what is a gap (brokers/metrics/series/gaps.py), and marks it with null. Only the time before the
+// first point and after the last one is judged here, by the server's limit, `chart.gap`.
 
 export const hasValue = (value) => value !== null && value !== undefined;
 export const getColumn = ({ points }, trace, part) => points?.values[part ? `${trace.metric}:${part}` : trace.metric];

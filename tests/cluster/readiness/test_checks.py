@@ -42,7 +42,7 @@ def test_newest_rabbitmq_release_is_always_supported():
 
 
 def test_support_dates_match_the_manual():
-    manual = (BASE_DIR / "docs/guides/manage/upgrade-readiness.md").read_text()
+    manual = (BASE_DIR / "docs/reference/manage/upgrade-checks.md").read_text()
     for series in SERIES:
         assert f"| {series.erlang} | {series.community_support} | {series.commercial_support} |" in manual
 

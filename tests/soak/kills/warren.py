@@ -70,7 +70,7 @@ class Warren:
             )
         self._database_lock = threading.Lock()
         self.log = ""
-        # The user that docs/guides/dead-letters.md recommends.
+        # The user that docs/guides/start/brokers.md recommends.
         password = "kills-acting"
         broker.api("PUT", f"users/{_ACTING}", {"password": password, "tags": "policymaker"})
         fields = {

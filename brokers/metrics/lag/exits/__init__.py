@@ -1,1 +1,4 @@
-"""Accounts for how messages leave each queue, and detects failing work. See docs/reference/detection.md."""
+"""Accounts for how messages leave each queue, and detects failing work.
+
+See docs/reference/monitor/detection.md.
+"""

@@ -1,6 +1,6 @@
-// Live updates over one WebSocket per tab. See docs/design/architecture.md for the protocol. Every element with `data-topic`
-// gets a subscription. Frames are applied once per animation frame and only then acknowledged, so that a slow browser
-// receives the latest data instead of a backlog.
+// Live updates over one WebSocket per tab. See docs/reference/integrate/live-protocol.md for the protocol. Every
+// element with `data-topic` gets a subscription. Frames are applied once per animation frame and only then
+// acknowledged, so that a slow browser receives the latest data instead of a backlog.
 //
 // API for other modules:
 //   subscribe(topic, params, handlers, name?) → { name, resubscribe(params), unsubscribe() }
