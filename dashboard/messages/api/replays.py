@@ -33,22 +33,20 @@ from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import Page, build_page
 from dashboard.core.config.base_path import API_ROOT
-from dashboard.messages.actions import replays as acting
+from dashboard.messages.actions import replay_controls, replays
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import InvalidReplayError, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.reveal import reveal_ledger
 from dashboard.messages.actions.scan_selections import limit_to_selection
 from dashboard.messages.api.cross_site import reject_cross_site_request
 from dashboard.messages.api.message_schemas import ALLOW_POLICY_HINT, Previewed
+from dashboard.messages.api.new_replay_schemas import DryRunAnswer, Filters, NewReplay
 from dashboard.messages.api.replay_schemas import (
     Decision,
     DoubtAdvice,
     DoubtReport,
-    DryRunAnswer,
-    Filters,
     LedgerLetter,
     LedgerQuery,
-    NewReplay,
     ReplayItem,
     ReplaysQuery,
     StartedReplay,
@@ -114,7 +112,7 @@ def start_replay(
     collected_note = "" if spec.from_archive else describe_collected(broker.pk, spec.vhost, spec.queue, REPLAY_ADVICE)
     try:
         if body.dry_run:
-            dry_run = acting.simulate_replay(actor, broker, spec)
+            dry_run = replays.simulate_replay(actor, broker, spec)
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
             fields = {
@@ -129,7 +127,7 @@ def start_replay(
                 HTTPStatus.OK,
                 DryRunAnswer.model_validate(fields | {"warnings": warnings, "collected_note": collected_note}),
             )
-        job = acting.start_audited_replay(actor, broker, spec, consent=body.to_consent())
+        job = replays.start_audited_replay(actor, broker, spec, consent=body.to_consent())
     except InvalidReplayError as error:
         raise ProblemError(422, str(error)) from error
     except UnavailableSourceOrTargetError as error:
@@ -256,10 +254,10 @@ def resolve_unconfirmed_messages(
         detail = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
         raise ProblemError(422, errors={"again": detail})
     if body.dry_run:
-        preview = acting.preview_deleting_unconfirmed_messages(get_api_actor(request), replay.job, lines)
+        preview = replay_controls.preview_deleting_unconfirmed_messages(get_api_actor(request), replay.job, lines)
         return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(get_api_actor(request), preview)))
     try:
-        job = acting.resolve_unconfirmed_messages(
+        job = replay_controls.resolve_unconfirmed_messages(
             get_api_actor(request), replay.job, lines, again=body.again, consent=body.to_consent()
         )
     except JobError as error:
@@ -268,10 +266,10 @@ def resolve_unconfirmed_messages(
     return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
 
 
-def _change_replay_state(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayItem:
+def _change_replay_state(request: HttpRequest, replay_id: int, verb: replay_controls.Verb) -> ReplayItem:
     replay = get_replay_or_404(request, replay_id)
     try:
-        acting.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
+        replay_controls.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
     except JobError as error:
         raise ProblemError(409, error.detail) from error
     return serialize_replay(get_replay_or_404(request, replay_id))

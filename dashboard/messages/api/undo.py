@@ -16,7 +16,7 @@ from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, format_timestamp
 from dashboard.core.config.base_path import API_ROOT
-from dashboard.messages.actions import erase, put_back, replays
+from dashboard.messages.actions import erase, put_back, replay_controls
 from dashboard.messages.api.message_schemas import Deleted, Previewed
 from dashboard.messages.api.replay_schemas import ReplayItem, serialize_replay
 from dashboard.messages.api.replays import get_replay_or_404
@@ -88,5 +88,5 @@ def erase_replay_copies(request: HttpRequest, replay_id: int, body: Erasure) -> 
 )
 def disable_replay_undo(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Stop keeping undo copies for a paused job. Its existing copies stay. Then call `resume`."""
-    replays.disable_undo(get_api_actor(request), get_replay_or_404(request, replay_id).job)
+    replay_controls.disable_undo(get_api_actor(request), get_replay_or_404(request, replay_id).job)
     return serialize_replay(get_replay_or_404(request, replay_id))

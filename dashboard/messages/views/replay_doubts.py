@@ -21,7 +21,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
-from dashboard.messages.actions import replays as acting
+from dashboard.messages.actions import replay_controls
 from dashboard.messages.actions.reveal import MAX_REASON, reveal_ledger
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
@@ -97,11 +97,11 @@ def resend_or_delete_unconfirmed_messages(request: HttpRequest, replay_id: int) 
     try:
         if not again and not consent.token:
             return render_confirmation_page(
-                request, acting.preview_deleting_unconfirmed_messages(actor, replay.job, lines), back
+                request, replay_controls.preview_deleting_unconfirmed_messages(actor, replay.job, lines), back
             )
         return redirect(
             "pages:replay",
-            acting.resolve_unconfirmed_messages(actor, replay.job, lines, again=again, consent=consent).pk,
+            replay_controls.resolve_unconfirmed_messages(actor, replay.job, lines, again=again, consent=consent).pk,
         )
     except ConfirmationRequiredError as error:
         return render_confirmation_page(request, error, back)

@@ -16,7 +16,7 @@ from brokers.jobs.services import JobError
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
-from dashboard.messages.actions import replays as acting
+from dashboard.messages.actions import replay_controls
 from dashboard.messages.forms.replay import parse_replay_rate
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import Show, parse_page_number, parse_replay_filter
@@ -64,7 +64,7 @@ def replay_detail(request: HttpRequest, replay_id: int) -> HttpResponse:
 def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Pause, resume or cancel a replay. When resuming, the user can also change its rate limit and protection."""
     replay = get_visible_replay(get_request_rights(request), replay_id)
-    verb = next((verb for verb in acting.VERBS if verb == request.POST.get("do")), None)
+    verb = next((verb for verb in replay_controls.VERBS if verb == request.POST.get("do")), None)
     if replay is None or verb is None:
         raise Http404("This replay does not exist, or you don't have access to it.")
     actor = get_request_actor(request)
@@ -72,14 +72,14 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
         if verb == "resume" and "rate" in request.POST:
             rate = parse_replay_rate(request.POST["rate"])
             if rate != replay.spec.rate:
-                acting.set_replay_rate(actor, replay.job, rate)
+                replay_controls.set_replay_rate(actor, replay.job, rate)
         if verb == "resume" and "unprotected" in request.POST:
             if replay.job.state == JobState.RUNNING:
-                acting.pause_resume_or_cancel_replay(actor, replay.job, "pause")
-            acting.disable_replay_protection(actor, replay.job)
+                replay_controls.pause_resume_or_cancel_replay(actor, replay.job, "pause")
+            replay_controls.disable_replay_protection(actor, replay.job)
         if verb == "resume" and "skip_undo" in request.POST:
-            acting.disable_undo(actor, replay.job)
-        job = acting.pause_resume_or_cancel_replay(actor, replay.job, verb)
+            replay_controls.disable_undo(actor, replay.job)
+        job = replay_controls.pause_resume_or_cancel_replay(actor, replay.job, verb)
     except (ActionRefusedError, JobError) as error:
         messages.warning(request, str(error))
     else:

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 
 from django.http import QueryDict
 
-from dashboard.messages.api.replay_schemas import Filters
+from dashboard.messages.api.new_replay_schemas import Filters
 from dashboard.messages.forms.replay import ReplayForm
 from tests.support.cases import all_cases
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import Counter
-from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
@@ -13,27 +12,31 @@ from django.urls import reverse
 
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
-from brokers.core.text.wording import format_quantity
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
-from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
-from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.cells import Cells, View, hash_static_content
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
-from dashboard.messages.queries.replays.dry_run import DryRunSummary, get_action_verb
+from dashboard.messages.queries.replays.dry_run import DryRunSummary
 from dashboard.messages.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
 from dashboard.messages.queries.replays.progress import (
     ReplayProgress,
     compute_current_rate,
     compute_rate_series,
     estimate_batch_time_spans,
+)
+from dashboard.messages.queries.replays.progress_bar import (
+    ReplayStep,
+    build_live_progress_values,
+    build_progress_steps_for_job,
+    get_expected_message_count,
 )
 from dashboard.messages.queries.replays.rate_chart import build_rate_chart
 from dashboard.messages.queries.replays.undo import UndoCard, build_undo_card
@@ -43,31 +46,11 @@ from dashboard.messages.queries.replays.visible_replays import (
     can_resume_replay,
     get_visible_replay,
 )
-from dashboard.messages.queries.replays.words import (
-    OUTCOMES,
-    Tile,
-    build_count_tiles,
-    describe_remaining_messages,
-    describe_replay,
-    get_state_badge,
-)
+from dashboard.messages.queries.replays.words import OUTCOMES, Tile, build_count_tiles, describe_replay, get_state_badge
 
 PAGE_SIZE = 25
 # Workers poll for jobs twice a second while one is queued.
 _WORKER_MS = 7000
-
-
-@dataclass(frozen=True, slots=True)
-class ReplayStep:
-    """A step in a replay's progress bar.
-
-    `css` is the step's CSS class: "is-done", "is-now" or "is-todo". `key` identifies the step's text in live updates.
-    """
-
-    name: str
-    says: str
-    css: str
-    key: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,13 +276,13 @@ def build_replay_page(
     progress = ReplayProgress(
         job.state,
         outcomes,
-        _get_expected_message_count(replay, dry_run),
+        get_expected_message_count(replay, dry_run),
         0.0 if replay.stall_reason else compute_current_rate(sent, now_ms),
     )
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
-    steps = tuple(_build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
-    cells = _build_live_progress_values(replay, progress, steps)
+    steps = tuple(build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
+    cells = build_live_progress_values(replay, progress, steps)
     tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
@@ -356,73 +339,3 @@ def _summarize_ledger(job_id: int) -> tuple[Counter[MessageOutcome], list[tuple[
         if settled_ms is not None and sent:
             arrived.append((written_ms, settled_ms, sent))
     return Counter({MessageOutcome(code): count for code, count in outcomes.items()}), arrived
-
-
-def _get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
-    """Return how many messages the replay will process, or None if unknown.
-
-    If the replay selects messages with a filter, the number is known only after a dry run has read the whole queue.
-    """
-    if count := replay.spec.select.count:
-        return min(count, replay.spec.first or count)
-    if replay.spec.select.selects_all:
-        total = replay.job.counts.get("total", load_state(replay.job.progress).total)
-        return total if isinstance(total, int) else None
-    return dry_run.go + dry_run.stay if dry_run is not None and dry_run.has_read_all_messages else None
-
-
-def _build_progress_steps_for_job(
-    replay: Replay, progress: ReplayProgress, dry_run: DryRunSummary | None
-) -> Iterable[ReplayStep]:
-    """Yield the steps of a running job's progress bar, such as "Select", "Dry run" and "Replay"."""
-    job, spec = replay.job, replay.spec
-    sends = spec.target.is_for_consumers
-    selected = "all messages" if spec.select.selects_all else "matching messages"
-    if progress.expected is not None:
-        selected = format_quantity(progress.expected, "message")
-    elif spec.first:
-        selected = f"up to {format_quantity(spec.first, 'message')}"
-    yield ReplayStep("Select", selected, "is-done", "page.step.1")
-    summary = dry_run.describe_result(spec.target.kind) if dry_run else "skipped"
-    yield ReplayStep("Dry run", summary, "is-done" if dry_run else "is-todo", "page.step.2")
-    testing = bool(spec.canary) and not job.confirmed
-    if testing:
-        says = f"{formats.format_count(progress.confirmed_count)} of {formats.format_count(spec.canary)} confirmed"
-        yield ReplayStep("Test batch", says, "is-now", "page.step.3")
-    elif spec.canary:
-        yield ReplayStep("Test batch", f"{formats.format_count(spec.canary)} sent", "is-done", "page.step.3")
-    elif sends:
-        yield ReplayStep("Test batch", "skipped", "is-todo", "page.step.3")
-    says = "not started" if testing else f"{formats.format_count(progress.processed_count)} so far"
-    if progress.expected is not None and not testing:
-        says = f"{formats.format_count(progress.processed_count)} of {formats.format_count(progress.expected)}"
-    css = "is-todo" if testing else "is-now"
-    verb = "Put back" if spec.target.is_put_back else get_action_verb(spec.target.kind).capitalize()
-    yield ReplayStep("Replay" if sends else verb, says, css, "page.step.4")
-    if sends:
-        yield ReplayStep("Watch", "for new failures", "is-todo", "page.step.5")
-
-
-def _build_live_progress_values(replay: Replay, progress: ReplayProgress, steps: Iterable[ReplayStep]) -> Cells:
-    share = progress.completed_fraction
-    counts = {
-        "confirmed": progress.confirmed_count,
-        "in_doubt": progress.uncertain_delivery_count,
-        "not_delivered": progress.undelivered_count,
-        "held": progress.skipped_count,
-        "came_back": replay.get_message_count("came_back"),
-    }
-    cells = {f"page.{name}": Cell(text=formats.format_count(count), zero=not count) for name, count in counts.items()}
-    waiting = progress.remaining_count
-    cells["page.waiting"] = (
-        Cell(text="—", unknown="The number of matching messages is unknown until they are read.")
-        if waiting is None
-        else Cell(text=formats.format_count(waiting), zero=not waiting)
-    )
-    cells["page.headline"] = Cell(text=replay.result.headline)
-    cells["page.detail"] = Cell(text=replay.result.detail)
-    cells["page.share"] = Cell(text="" if share is None else formats.format_percent(share))
-    cells["page.says"] = Cell(text=progress.describe_progress())
-    cells["page.stays"] = Cell(text=describe_remaining_messages(replay, progress))
-    cells |= {step.key: Cell(text=step.says) for step in steps}
-    return cells

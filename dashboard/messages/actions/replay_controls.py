@@ -1,0 +1,162 @@
+"""Audited actions on an existing replay: pause, resume, cancel, change settings and resolve messages in doubt."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Literal
+
+from django.db import transaction
+
+from brokers.core import clock
+from brokers.jobs import services as jobs
+from brokers.jobs.models import Job, JobState
+from brokers.messages.errors import ReplayError
+from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.replay.spec import parse_replay_spec
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.guards import PermissionTarget, require_permission
+from dashboard.accounts.rights import Permission
+from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
+from dashboard.common.confirmations.preview import Preview
+from dashboard.messages.actions.replay_confirmation import preview_marking_messages_as_delivered
+from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND
+
+Verb = Literal["pause", "resume", "cancel"]
+VERBS: tuple[Verb, ...] = ("pause", "resume", "cancel")
+
+# A running replay checks for a stop request twice a second, then waits for publisher confirms.
+_STOPPING_S = 3.0
+
+
+def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
+    """Pause, resume or cancel a replay, and return the updated job.
+
+    A running replay stops only after it finishes the messages in flight, so pausing or canceling may block briefly. To
+    resume, the user needs the replay permission on the target vhost as well as the source.
+
+    Raises RefusedError, and JobEndedError if the replay has ended.
+    """
+    with _audit_job_action(actor, f"letters.{verb}_replay", job, sends=verb == "resume") as done:
+        steered = {"pause": jobs.pause_job, "resume": jobs.resume_job, "cancel": jobs.cancel_job}[verb](job.pk)
+        end = clock.monotonic() + _STOPPING_S
+        while steered.asked and steered.is_live and clock.monotonic() < end:
+            clock.sleep(0.1)
+            steered.refresh_from_db()
+        stops = " It will stop after the messages in flight." if steered.asked else ""
+        done.detail = f"The replay is {steered.state}.{stops}"
+    return steered
+
+
+def preview_deleting_unconfirmed_messages(actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None) -> Preview:
+    """Count the messages that would be deleted if the user marked a replay's unconfirmed messages as delivered.
+
+    A message is unconfirmed if the replay published it but got no publisher confirm. Raises RefusedError and
+    ActionRefusedError.
+    """
+    if job.broker is None or job.is_live:
+        raise ActionRefusedError(
+            "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
+            "in Warren."
+        )
+    require_permission(actor.rights, Permission.REPLAY, job.broker, str(job.params["vhost"]))
+    return preview_marking_messages_as_delivered(job, job.broker, lines)
+
+
+def resolve_unconfirmed_messages(
+    actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool, consent: Consent = UNCHECKED
+) -> Job:
+    """Start a job to handle the messages that a replay published but that the broker never confirmed.
+
+    If `again` is true, the job publishes them again. Otherwise it assumes that they were delivered, and deletes the
+    originals from the source queue. Pass `lines` to handle only some of the messages, or None for all.
+
+    Raises RefusedError and ActionRefusedError, or BusyError if the queue is being replayed.
+    """
+    action = "letters.send_again" if again else "letters.count_as_arrived"
+    if again and parse_replay_spec(job.params).target.is_archive:
+        action = "letters.archive"
+    intent = {"letters": "all in doubt" if lines is None else len(lines)}
+    with _audit_job_action(actor, action, job, intent, sends=again) as done:
+        if not again:
+            done.add_details(
+                **require_confirmation(
+                    actor, preview_deleting_unconfirmed_messages(actor, job, lines), consent
+                ).to_audit_log_details()
+            )
+        try:
+            with transaction.atomic():
+                settling_job = start_job_for_unconfirmed_messages(job, lines, actor.who, again=again)
+                done.hand_over_to_background_job(settling_job)
+        except ReplayError as error:
+            raise ActionRefusedError(error.detail) from error
+    return settling_job
+
+
+def set_replay_rate(actor: Actor, job: Job, rate: float | None) -> None:
+    """Set the rate limit, in messages per second, of a replay that is paused or hasn't started.
+
+    A `rate` of None removes the limit. Raises RefusedError and ActionRefusedError.
+    """
+    if rate is not None and not 0 < rate <= MOST_A_SECOND:
+        raise ActionRefusedError(INVALID_RATE_DETAIL)
+    _change_stopped_replay(actor, "letters.set_replay_rate", job, "rate", {"rate": rate})
+
+
+def disable_replay_protection(actor: Actor, job: Job) -> None:
+    """Let a paused replay send regardless of failures and backlog. Raises RefusedError and ActionRefusedError."""
+    params = {"pause_on_failures": False, "max_backlog": None}
+    _change_stopped_replay(actor, "letters.disable_replay_protection", job, "protection", params)
+
+
+def disable_undo(actor: Actor, job: Job) -> None:
+    """Let a paused job continue without new undo copies. Raises RefusedError and ActionRefusedError."""
+    spec = parse_replay_spec(job.params)
+    if spec.target.kind == "nowhere" and spec.settles is None and job.broker is not None:
+        require_permission(actor.rights, Permission.PURGE, job.broker, spec.vhost)
+    _change_stopped_replay(actor, "letters.disable_undo", job, "undo setting", {"keeps_undo": False})
+
+
+def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, params: Mapping[str, object]) -> None:
+    with _audit_job_action(actor, action, job, params, sends=True), transaction.atomic():
+        locked = Job.objects.select_for_update().get(pk=job.pk)
+        if locked.state == JobState.RUNNING:
+            raise ActionRefusedError(f"The replay is running. Pause it to change its {setting}.")
+        if not locked.is_live:
+            raise ActionRefusedError("The replay has ended.")
+        locked.params = {**locked.params, **params}
+        locked.save(update_fields=["params"])
+
+
+def _audit_job_action(
+    actor: Actor, action: str, job: Job, intent: Mapping[str, object] | None = None, *, sends: bool
+) -> AbstractContextManager[AuditedAction]:
+    """Return a context manager that authorizes and audits an action on a replay job.
+
+    Pass `sends=True` if the action publishes messages. The user then needs the replay permission on the target vhost as
+    well as the source.
+    """
+    return act(
+        actor,
+        action,
+        needs=None,
+        permission=Permission.REPLAY,
+        broker=job.broker,
+        vhost=str(job.params.get("vhost", "")),
+        subject=f"replay {job.pk}",
+        intent={"queue": job.params.get("queue", ""), **(intent or {})},
+        also=_get_target_broker_and_vhost(job) if sends else None,
+    )
+
+
+def _get_target_broker_and_vhost(job: Job) -> PermissionTarget:
+    """Return the broker and vhost that a replay publishes to, for use in a permission check.
+
+    If that broker was removed from Warren, the result names no broker, so the check passes only for users who have the
+    permission on all brokers.
+    """
+    target = parse_replay_spec(job.params).target
+    broker = job.broker if target.broker_id is None else Broker.objects.filter(pk=target.broker_id).first()
+    vhost = str(job.params["vhost"]) if target.vhost is None else target.vhost
+    return PermissionTarget(broker, vhost if broker else "")
