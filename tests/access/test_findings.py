@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -172,9 +173,8 @@ def test_access_command_sets_the_exit_status(tmp_path: Path) -> None:
     for name, status in (("orders", 0), ("mails", 1)):
         out = io.StringIO()
         arguments = ("billing", "/", "basic.publish", f"exchange={name}", f"--definitions={path}")
-        with pytest.raises(SystemExit) as ended:
+        with pytest.raises(SystemExit, match=str(status)) if status else nullcontext():
             call_command("access", "may", *arguments, stdout=out)
-        assert ended.value.code == status
         assert json.loads(out.getvalue())["allowed"] is (status == 0)
     with pytest.raises(SystemExit):
         call_command("access", "findings", f"--definitions={path}", "--fail-on=warning", stdout=(out := io.StringIO()))

@@ -1,88 +1,170 @@
-"""Runs `warren access` against a remote Warren."""
+"""The flow of `warren access`, and its remote transport. Results go to stdout, and notes to stderr."""
 
 from __future__ import annotations
 
+import json
 from argparse import Namespace
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from itertools import islice
-from typing import Final
+from typing import Final, Protocol
 
-from dashboard.integrations.cli.access_io import (
-    DECISION_STATUS,
-    ERROR_STATUS,
-    FINDING_FIELDS,
-    QuestionReader,
-    describe_closing,
-    format_decision,
-    format_finding,
-    get_apply_status,
-    reaches_severity,
-    read_plan_file,
-    read_question,
-)
+from dashboard.integrations.cli.access_arguments import SEVERITIES
+from dashboard.integrations.cli.access_io import QuestionReader, read_plan_file, read_question
 from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.main import get_error_status
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr
 
 _BATCH_SIZE: Final = 500
+_DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
+_FINDING_TEXT_FIELDS: Final = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix")
+
+
+class AccessTransport(Protocol):
+    """Checks and edits the permissions that the command's options select. Results have the REST API's field names."""
+
+    def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
+        """Yield each question with its answer, without reading all questions first."""
+
+    def list_findings(self) -> list[Json]:
+        """Return the findings that have not been accepted as risks."""
+
+    def create_plan(self, document: object) -> Json:
+        """Plan the edits in a plan file, without changing the broker."""
+
+    def preview_plan(self, plan: Json) -> Json:
+        """Return the `summary`, `losses` and `notes` that describe what the plan would delete or close."""
+
+    def apply_plan(self, plan: Json) -> Iterator[Json]:
+        """Apply the plan, and yield its current state until it ends. Only the first result has the new passwords.
+
+        The plan file itself counts as the confirmation.
+        """
 
 
 def run(client: Client, options: Namespace) -> int:
     if options.broker is None:
         raise CliError("--definitions checks a file on this machine. Remove --url, --token and --ca-file.")
     path = f"/brokers/{client.find_broker_id(options.broker)}/access"
-    if options.verb == "may":
-        [answer] = _print_decisions(client, path, [read_question(vars(options))])
-        return DECISION_STATUS[answer["allowed"]]
-    if options.verb == "ask":
-        reader = QuestionReader(print_to_stderr)
-        questions = iter(reader)
-        while batch := list(islice(questions, _BATCH_SIZE)):
-            _print_decisions(client, path, batch)
-        return ERROR_STATUS if reader.has_errors else 0
-    return (_print_findings if options.verb == "findings" else _apply_edits)(client, path, options)
+    return run_access(_RemoteTransport(client, path, options), options)
 
 
-def _print_decisions(client: Client, path: str, questions: list[Json]) -> list[Json]:
-    answers: list[Json] = client.post(f"{path}/ask", {"questions": questions})["answers"]
-    for fields, answer in zip(questions, answers, strict=True):
-        print_line(format_decision(fields, allowed=answer["allowed"], why=answer["why"]))
-    return answers
+def run_access(transport: AccessTransport, options: Namespace) -> int:
+    """Run a subcommand, and return its exit status."""
+    subcommands = {"may": _check_operation, "ask": _check_stdin, "findings": _print_findings, "apply": _apply_edits}
+    return subcommands[options.verb](transport, options)
 
 
-def _print_findings(client: Client, path: str, options: Namespace) -> int:
-    findings = client.get_all_pages(f"{path}/findings")
+def _check_operation(transport: AccessTransport, options: Namespace) -> int:
+    [(question, answer)] = transport.check_permissions([read_question(vars(options))])
+    _print_decision(question, answer)
+    return _DECISION_STATUS[answer["allowed"]]
+
+
+def _check_stdin(transport: AccessTransport, _options: Namespace) -> int:
+    questions = QuestionReader()
+    for question, answer in transport.check_permissions(questions):
+        _print_decision(question, answer)
+    return get_error_status("access") if questions.has_errors else 0
+
+
+def _print_decision(question: Json, answer: Json) -> None:
+    decision = question | {"allowed": answer["allowed"], "why": answer["why"]}
+    print_line(json.dumps(decision, ensure_ascii=False))
+
+
+def _print_findings(transport: AccessTransport, options: Namespace) -> int:
+    findings = transport.list_findings()
     for finding in findings:
-        fields = {name: finding.get(name) or ([] if name == "names" else "") for name in FINDING_FIELDS}
-        print_line(format_finding(fields, as_json=options.json))
+        print_line(_encode_finding(finding) if options.json else _describe_finding(finding))
     if not findings:
         print_to_stderr("No findings.")
-    return int(reaches_severity((finding["severity"] for finding in findings), options.fail_on))
+    if options.fail_on is None:
+        return 0
+    failing = SEVERITIES[SEVERITIES.index(options.fail_on) :]
+    return int(any(finding["severity"] in failing for finding in findings))
 
 
-def _apply_edits(client: Client, path: str, options: Namespace) -> int:
-    document = read_plan_file(options.plan)
-    plan = client.post(f"{path}/plans", document if isinstance(document, dict) else {"edits": document})
-    plan_path = f"{path}/plans/{plan['id']}"
+def _encode_finding(finding: Json) -> str:
+    fields: Json = {name: finding.get(name) or "" for name in _FINDING_TEXT_FIELDS}
+    fields["names"] = finding.get("names") or []
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":"))
+
+
+def _describe_finding(finding: Json) -> str:
+    return f"{finding['severity'].capitalize()}: {finding['says']}"
+
+
+def _apply_edits(transport: AccessTransport, options: Namespace) -> int:
+    plan = transport.create_plan(read_plan_file(options.plan))
     for warning in plan["warnings"]:
-        print_to_stderr(f"{warning['severity'].capitalize()}: {warning['says']}")
-    # An older Warren rejects the field.
-    closing = {"close_connections": True} if options.close_connections else {}
-    preview = client.post(f"{plan_path}/apply", {"dry_run": True, **closing})["preview"]
-    for line in describe_closing(preview["notes"], preview["losses"]) if closing else ():
-        print_to_stderr(line)
-    if preview["losses"]:
-        print_to_stderr(preview["summary"])
+        print_to_stderr(_describe_finding(warning))
+    _print_preview(transport.preview_plan(plan), close_connections=options.close_connections)
     if options.dry_run:
         print_json(plan)
         return 0
-    # As on Warren's machine, the file itself counts as the confirmation.
-    consent = {"confirm": plan["confirm"] or "", "expected_messages": options.expected_messages}
-    plan = client.post(f"{plan_path}/apply", consent | closing)
-    passwords, statuses = plan["passwords"], client.poll_job_status(plan_path)
+    plan = _apply_and_print_plan(transport, plan)
+    check = plan.get("connection_check") if options.close_connections else None
+    may_keep_access = check is not None and check["still_open"] != []
+    return int(plan["state"] != "applied" or may_keep_access)
+
+
+def _print_preview(preview: Json, *, close_connections: bool) -> None:
+    if close_connections:
+        for note in preview["notes"]:
+            print_to_stderr(note)
+        for loss in preview["losses"]:
+            print_to_stderr(f"Deletes {loss['kind']} {loss['name']} in vhost {loss['vhost']}. {loss['detail']}")
+    if preview["losses"]:
+        print_to_stderr(preview["summary"])
+
+
+def _apply_and_print_plan(transport: AccessTransport, plan: Json) -> Json:
+    updates = transport.apply_plan(plan)
+    plan = next(updates)
+    passwords = plan["passwords"]
     try:
-        while plan["state"] == "applying":
-            plan = next(statuses)
+        for update in updates:
+            plan = update
     finally:
         # Warren returns new passwords only once, so print them even if waiting fails.
         print_json(plan | {"passwords": passwords})
     print_to_stderr(plan["sentence"])
-    return get_apply_status(plan, close_connections=options.close_connections)
+    return plan
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteTransport:
+    client: Client
+    path: str
+    options: Namespace
+
+    def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
+        remaining = iter(questions)
+        while batch := list(islice(remaining, _BATCH_SIZE)):
+            answers = self.client.post(f"{self.path}/ask", {"questions": batch})["answers"]
+            yield from zip(batch, answers, strict=True)
+
+    def list_findings(self) -> list[Json]:
+        return self.client.get_all_pages(f"{self.path}/findings")
+
+    def create_plan(self, document: object) -> Json:
+        return self.client.post(f"{self.path}/plans", document if isinstance(document, dict) else {"edits": document})
+
+    def preview_plan(self, plan: Json) -> Json:
+        preview: Json = self._post_apply(plan, dry_run=True)["preview"]
+        return preview
+
+    def apply_plan(self, plan: Json) -> Iterator[Json]:
+        plan = self._post_apply(plan, confirm=plan["confirm"] or "", expected_messages=self.options.expected_messages)
+        yield plan
+        updates = self.client.poll_job_status(f"{self.path}/plans/{plan['id']}")
+        while plan["state"] == "applying":
+            plan = next(updates)
+            yield plan
+
+    def _post_apply(self, plan: Json, **body: object) -> Json:
+        # An older Warren rejects the field, even if it is false.
+        if self.options.close_connections:
+            body["close_connections"] = True
+        return self.client.post(f"{self.path}/plans/{plan['id']}/apply", body)

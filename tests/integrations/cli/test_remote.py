@@ -204,8 +204,7 @@ def test_remote_access_matches_the_local_command(warren, watched_broker, vhost, 
     try:
         assert (status, list(json.loads(output)["passwords"])) == (0, [user])
         remote = warren(*question)
-        with pytest.raises(SystemExit, match="0"):
-            call_command(*question)
+        call_command(*question)
         assert remote == (0, capsys.readouterr().out, "")
 
         lines = json.dumps({"user": user, "vhost": vhost, "operation": "basic.get", "queue": "other"}) + "\n{}\n"
