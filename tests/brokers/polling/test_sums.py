@@ -17,7 +17,11 @@ from brokers.alerts.models import Alert, Rule
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import poll
+from brokers.polling.fetching import prometheus_discovery
 from brokers.polling.models import PollState
+from brokers.polling.pacing.plan import CounterApi
+from brokers.polling.snapshot.counters import decode_raw_counters
+from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot, register
 from tests.support.rabbitmq.brokers import TestBroker
@@ -117,10 +121,50 @@ def test_queue_and_vhost_totals_match_the_broker(broker: TestBroker, vhost: str,
         assert snapshot.table(Kind.BROKER).value(0, name) == float(vhosts.column(name).sum())
 
 
+def get_counter_source(row: Broker) -> str:
+    baseline = decode_raw_counters(PollState.objects.get(broker=row).base_parts)
+    return baseline.source if baseline else ""
+
+
+def poll_until_prometheus_is_used(row: Broker, tick: Poll) -> None:
+    """Poll until the counter baseline includes Prometheus, or fail.
+
+    If discovery times out, Warren uses the management API for a minute, which is as long as `poll_until` waits. Totals
+    omit the traffic between the polls before and after the switch, because the two APIs' counters aren't comparable.
+    """
+
+    def rediscover_and_poll(broker: Broker) -> poll.PollOutcome:
+        PollState.objects.filter(broker=broker).update(capabilities_ms=0)
+        return tick(broker)
+
+    sources = {CounterApi.PROMETHEUS, CounterApi.MIXED}
+    poll_until(row, rediscover_and_poll, lambda _: get_counter_source(row) in sources)
+    assert get_counter_source(row) in sources, PollState.objects.get(broker=row).unknown
+
+
 def test_vhost_counters_match_the_traffic(broker: TestBroker, vhost: str, tick: Poll) -> None:
+    assert_vhost_counters_match_new_traffic(register(broker), broker, vhost, tick)
+
+
+def test_vhost_counters_match_after_prometheus_is_found_late(
+    broker: TestBroker, vhost: str, tick: Poll, monkeypatch: pytest.MonkeyPatch
+) -> None:
     row = register(broker)
-    # A busy broker's Prometheus may be found only by a later tick, and a new source of counters starts with nothing.
-    poll_until(row, tick, lambda frame: not math.isnan(frame.table(Kind.BROKER).value(0, "dead_lettered")))
+    timeout = UnreachableError(ErrorKind.CONNECT_TIMEOUT, "The connection timed out.", "")
+    with monkeypatch.context() as patch:
+        patch.setattr(prometheus_discovery, "identify_nodes", lambda _client, urls, *_: dict.fromkeys(urls, timeout))
+        poll_until(row, tick, lambda _: bool(get_counter_source(row)))
+    assert get_counter_source(row) == CounterApi.MANAGEMENT
+
+    assert_vhost_counters_match_new_traffic(row, broker, vhost, tick)
+
+
+def assert_vhost_counters_match_new_traffic(row: Broker, broker: TestBroker, vhost: str, tick: Poll) -> None:
+    if any("prometheus" in listener["protocol"] for listener in broker.api("GET", "overview")["listeners"]):
+        poll_until_prometheus_is_used(row, tick)
+    else:
+        tick(row)
+    source = get_counter_source(row)
     send_traffic(broker, vhost, {"a": "classic", "b": "quorum"})
     counted = ("published", "delivered", "acknowledged")
 
@@ -128,7 +172,7 @@ def test_vhost_counters_match_the_traffic(broker: TestBroker, vhost: str, tick: 
         return get_vhost_metrics(row, frame, vhost, *counted)
 
     snapshot = poll_until(row, tick, lambda frame: get_counters(frame) == [7, 4, 3])
-    assert get_counters(snapshot) == [7, 4, 3]
+    assert get_counters(snapshot) == [7, 4, 3], f"Counter source: {source}, then {get_counter_source(row)}"
 
 
 def test_totals_match_when_prometheus_is_unreachable(broker: TestBroker, vhost: str, tick: Poll) -> None:
