@@ -6,7 +6,7 @@ The pages, the API and the command line all use `act`:
         pause(broker)
         done.detail = "Polling is paused."
 
-A long action continues in a job, with `done.continue_in_job(job)`. Its entry is closed when the job ends.
+A long action continues in a job, with `done.hand_over_to_background_job(job)`. The job closes its entry.
 """
 
 from __future__ import annotations
@@ -204,23 +204,10 @@ def act(
     detail = _get_permission_error(actor.rights, needs, permission, broker, vhost)
     if not detail and also is not None:
         detail = _get_permission_error(actor.rights, needs, permission, also.broker, also.vhost)
-    may = not detail
-    with transaction.atomic(durable=True):
-        entry = AuditEntry.objects.create(
-            user_id=actor.rights.user_id,
-            who=_sanitize_text(actor.who, 150),
-            via=actor.via.value,
-            action=action[:60],
-            broker=broker,
-            broker_name=_sanitize_text(broker.name, 80) if broker else "",
-            vhost=_sanitize_text(vhost, 255),
-            subject=_sanitize_text(subject, 255),
-            intent=redact_secrets(intent or {}),
-            address=actor.address,
-            **({} if may else _build_outcome_fields(ActionOutcome.REFUSED, detail)),
-        )
-    if not may:
+    if detail:
+        record_refusal(actor, action, detail, broker=broker, vhost=vhost, subject=subject, intent=intent)
         raise RefusedError(detail)
+    entry = _create_entry(actor, action, broker=broker, vhost=vhost, subject=subject, intent=intent)
     running = AuditedAction(entry.pk)
     try:
         yield running
@@ -234,6 +221,20 @@ def act(
         raise
     if not running.is_handed_over_to_background_job():
         _record_outcome(entry.pk, ActionOutcome.DONE, running.detail)
+
+
+def record_refusal(
+    actor: Actor,
+    action: str,
+    reason: str,
+    *,
+    broker: Broker | None,
+    vhost: str,
+    subject: str,
+    intent: Mapping[str, Any] | None,
+) -> None:
+    """Record that the actor lacked the permission for an action. See `act` for the arguments."""
+    _create_entry(actor, action, broker=broker, vhost=vhost, subject=subject, intent=intent, refusal=reason)
 
 
 def redact_secrets(value: Any) -> Any:
@@ -262,6 +263,32 @@ def _get_permission_error(
     if permission is not None and not rights.has_permission(permission, *where):
         return describe_missing_permission(rights, permission, broker, vhost)
     return ""
+
+
+def _create_entry(
+    actor: Actor,
+    action: str,
+    *,
+    broker: Broker | None,
+    vhost: str,
+    subject: str,
+    intent: Mapping[str, Any] | None,
+    refusal: str = "",
+) -> AuditEntry:
+    with transaction.atomic(durable=True):
+        return AuditEntry.objects.create(
+            user_id=actor.rights.user_id,
+            who=_sanitize_text(actor.who, 150),
+            via=actor.via.value,
+            action=action[:60],
+            broker=broker,
+            broker_name=_sanitize_text(broker.name, 80) if broker else "",
+            vhost=_sanitize_text(vhost, 255),
+            subject=_sanitize_text(subject, 255),
+            intent=redact_secrets(intent or {}),
+            address=actor.address,
+            **(_build_outcome_fields(ActionOutcome.REFUSED, refusal) if refusal else {}),
+        )
 
 
 def _record_outcome(entry_id: int, outcome: ActionOutcome, detail: str) -> None:

@@ -27,6 +27,7 @@ from dashboard.common.confirmations.contract import ConfirmationRequiredError, C
 from dashboard.common.failures import explain_broker_error
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
 from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import HeaderChoice, ReplayRequest
 from dashboard.messages.queries.collected import count_collected
@@ -94,8 +95,9 @@ def replay_messages(
         header_edits=header_edits or {},
     )
     with _convert_to_tool_call_error(asker, row):
+        access = authorize_replay(asker.actor, row, request, "start" if confirm else "dry_run")
         if not confirm:
-            trial = replays.simulate_replay(asker.actor, row, request)
+            trial = replays.simulate_replay(access, request)
             lines = [
                 f"Nothing was sent yet. Messages read: {trial.examined} of {trial.total}. Selected: {trial.chosen}."
             ]
@@ -122,7 +124,7 @@ def replay_messages(
                 f"To send them, repeat the call with confirm={issue_confirmation_token(asker.actor, preview)}."
             )
             return mark_as_untrusted(lines)
-        job = replays.start_audited_replay(asker.actor, row, request, consent=Consent(confirm))
+        job = replays.start_audited_replay(access, request, consent=Consent(confirm))
     return mark_as_untrusted([f"Replay {job.pk} started.", asker.build_url(reverse("pages:replay", args=[job.pk]))])
 
 

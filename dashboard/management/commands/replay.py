@@ -23,6 +23,7 @@ from dashboard.install.supervisor.start_checks import get_url_of_running_instanc
 from dashboard.integrations.cli.output import Json, print_to_stderr
 from dashboard.integrations.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
@@ -45,7 +46,8 @@ class Command(LocalFlowCommand):
 
     def dry_run(self, options: Namespace, fields: Json) -> Json:
         actor, (broker, request) = get_command_line_actor(), _build_request(options, fields)
-        report = simulate_replay(actor, broker, request)
+        access = authorize_replay(actor, broker, request, "dry_run")
+        report = simulate_replay(access, request)
         preview = preview_replay(broker, request, report)
         token = issue_confirmation_token(actor, preview)
         return {
@@ -58,8 +60,9 @@ class Command(LocalFlowCommand):
 
     def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
         (broker, request), consent = _build_request(options, fields), Consent(options.confirmation, unchecked=True)
+        access = authorize_replay(get_command_line_actor(), broker, request, "start")
         try:
-            job = start_audited_replay(get_command_line_actor(), broker, request, consent=consent)
+            job = start_audited_replay(access, request, consent=consent)
         except jobs.BusyError as error:
             raise CommandError(str(error)) from error
         return StartedReplay(job.pk, _build_replay_url(job), job.title, _describe_collected(broker, request))

@@ -16,9 +16,9 @@ from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.libraries import UnreplayableError, read_message, restore_message
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
-from dashboard.accounts.rights import Permission
+from dashboard.accounts.audit import ActionRefusedError, AuditedAction, act
 from dashboard.common import failures
+from dashboard.messages.actions.replay_authorization import ReplayAccess
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.saved_header_edits import load_header_edits
 
@@ -111,9 +111,11 @@ def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done:
 
 
 def publish_edited_copy(
-    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, request: ReplayRequest
+    access: ReplayAccess, original: OriginalMessage, edited: RawMessage, request: ReplayRequest
 ) -> None:
     """Publish the edited message and keep the original. Raises RefusedError and ActionRefusedError."""
+    access.require_scope(request)
+    actor, broker = access.actor, access.broker
     to = f"exchange {request.to_exchange}" if request.to_exchange else request.to_queue
     intent = {
         "to": to,
@@ -130,7 +132,6 @@ def publish_edited_copy(
             actor,
             "letters.edit",
             needs=None,
-            permission=Permission.REPLAY,
             broker=broker,
             vhost=original.vhost,
             subject=original.queue,

@@ -55,13 +55,19 @@ def preview_deleting_unconfirmed_messages(actor: Actor, job: Job, lines: Sequenc
     A message is unconfirmed if the replay published it but got no publisher confirm. Raises RefusedError and
     ActionRefusedError.
     """
+    broker = _require_ended_replay(job)
+    require_permission(actor.rights, Permission.REPLAY, broker, str(job.params["vhost"]))
+    return preview_marking_messages_as_delivered(job, broker, lines)
+
+
+def _require_ended_replay(job: Job) -> Broker:
+    """Return the broker of a replay that has ended. Raises ActionRefusedError."""
     if job.broker is None or job.is_live:
         raise ActionRefusedError(
             "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
             "in Warren."
         )
-    require_permission(actor.rights, Permission.REPLAY, job.broker, str(job.params["vhost"]))
-    return preview_marking_messages_as_delivered(job, job.broker, lines)
+    return job.broker
 
 
 def resolve_unconfirmed_messages(
@@ -80,11 +86,8 @@ def resolve_unconfirmed_messages(
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
     with _audit_job_action(actor, action, job, intent, sends=again) as done:
         if not again:
-            done.add_details(
-                **require_confirmation(
-                    actor, preview_deleting_unconfirmed_messages(actor, job, lines), consent
-                ).to_audit_log_details()
-            )
+            preview = preview_marking_messages_as_delivered(job, _require_ended_replay(job), lines)
+            done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
         try:
             with transaction.atomic():
                 settling_job = start_job_for_unconfirmed_messages(job, lines, actor.who, again=again)

@@ -24,10 +24,11 @@ from brokers.messages.scans.selection import SelectedMessages
 from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_authorization import ReplayAccess
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.actions.scan_selections import limit_to_selection
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
@@ -60,21 +61,21 @@ class ReplaySource:
         limited = limit_to_selection(request, self.found.scan, _apply_filters(self.found, request))
         return replace(limited, first=None, often=request.often or self.is_explicit)
 
-    def preview(self, actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+    def preview(self, access: ReplayAccess, request: ReplayRequest) -> DryRun:
         """Raises the same errors as starting the replay."""
         if self.is_free_to_read:
-            return replays.refresh_dry_run(actor, broker, request)
+            return replays.refresh_dry_run(access, request)
         if self.found is None:
-            request, _ = replays.check_replay(actor, broker, request)
-            target = request.to_broker or broker
+            request, _ = replays.check_replay(access, request)
+            target = request.to_broker or access.broker
             why = "No messages were read." if self.ready else ""
-            with convert_broker_errors(actor.rights, target):
+            with convert_broker_errors(access.actor.rights, target):
                 return forecast_replay_without_reading(
                     request.job_spec, (target, request.target_vhost), self.ready, why
                 )
         if not request.away:
-            record_scan_view_in_audit_log(actor, self.found.scan)
-        return replays.forecast_replay_from_stored_scan(actor, broker, request)
+            record_scan_view_in_audit_log(access.actor, self.found.scan)
+        return replays.forecast_replay_from_stored_scan(access, request)
 
 
 def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> ReplaySource:

@@ -1,8 +1,7 @@
-"""Audited actions on a new replay: dry run and start."""
+"""Audited actions on a new replay: dry run and start. `authorize_replay` has checked the permissions."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
@@ -29,15 +28,15 @@ from brokers.messages.replay.dry_run import (
     forecast_replay_of_messages,
 )
 from brokers.messages.replay.dry_run_report import DryRun
-from brokers.messages.replay.replay_job import describe_target, find_conflicting_job, start_replay
+from brokers.messages.replay.replay_job import find_conflicting_job, start_replay
 from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
-from dashboard.accounts.guards import require_permission
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import UNCHECKED, Consent
+from dashboard.messages.actions.replay_authorization import Attempt, ReplayAccess, describe_attempt
 from dashboard.messages.actions.replay_confirmation import can_replay_overflow_target_queue, confirm_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
@@ -45,19 +44,18 @@ from dashboard.messages.queries.replays.dry_run import DryRunSummary
 _DRY_RUN_AUDIT_INTERVAL = timedelta(minutes=10)
 
 
-def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+def simulate_replay(access: ReplayAccess, request: ReplayRequest) -> DryRun:
     """Report what a replay would do, without sending messages.
 
-    Requires the same permissions and raises the same errors as starting the replay.
+    Raises the same errors as starting the replay.
     """
-    request = _validate_request(actor, broker, request)
+    actor, broker = access.actor, access.broker
+    request = access.validate_request(request)
     with (
         # Convert errors outside the audited action, so that the audit log keeps the broker's own error text for users
         # who see the whole broker.
         failures.convert_broker_errors(actor.rights, request.to_broker or broker),
-        _audit_queue_action(
-            actor, "letters.dry_run", broker, request, _build_audit_details_for_target(broker, request)
-        ) as done,
+        _audit(access, request, "dry_run") as done,
     ):
         report = _perform_dry_run(actor, broker, request, check_source_and_target(actor.rights, broker, request))
         done.detail = (
@@ -68,9 +66,10 @@ def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
     return _hide_forbidden_values(actor, broker, request, report)
 
 
-def refresh_dry_run(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+def refresh_dry_run(access: ReplayAccess, request: ReplayRequest) -> DryRun:
     """Like `simulate_replay`, but a user's repeated dry runs of a queue share one audit entry for a while."""
-    request, ready = check_replay(actor, broker, request)
+    actor, broker = access.actor, access.broker
+    request, ready = check_replay(access, request)
     recent = AuditEntry.objects.filter(
         at__gte=clock.now() - _DRY_RUN_AUDIT_INTERVAL,
         who=actor.who,
@@ -81,15 +80,15 @@ def refresh_dry_run(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
         outcome=ActionOutcome.DONE,
     )
     if not recent.exists():
-        return simulate_replay(actor, broker, request)
+        return simulate_replay(access, request)
     with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
         return _hide_forbidden_values(actor, broker, request, _perform_dry_run(actor, broker, request, ready))
 
 
-def check_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> tuple[ReplayRequest, int | None]:
+def check_replay(access: ReplayAccess, request: ReplayRequest) -> tuple[ReplayRequest, int | None]:
     """Return the normalized request and the number of ready messages. Raises the same errors as starting the replay."""
-    require_permission(actor.rights, Permission.REPLAY, broker, request.vhost)
-    request = _validate_request(actor, broker, request)
+    actor, broker = access.actor, access.broker
+    request = access.validate_request(request)
     with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
         return request, check_source_and_target(actor.rights, broker, request)
 
@@ -105,13 +104,14 @@ def _hide_forbidden_values(actor: Actor, broker: Broker, request: ReplayRequest,
     )
 
 
-def forecast_replay_from_stored_scan(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+def forecast_replay_from_stored_scan(access: ReplayAccess, request: ReplayRequest) -> DryRun:
     """Predict a replay's result from the messages that an earlier scan of the queue stored.
 
     No messages are read from the queue, so no audit log entry is written. Raises the same errors as starting the
     replay.
     """
-    request, ready = check_replay(actor, broker, request)
+    actor, broker = access.actor, access.broker
+    request, ready = check_replay(access, request)
     with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
         return _perform_dry_run(actor, broker, request, ready)
 
@@ -153,13 +153,12 @@ def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: i
 
 
 def start_audited_replay(
-    actor: Actor,
-    broker: Broker,
+    access: ReplayAccess,
     request: ReplayRequest,
     summary: DryRunSummary | None = None,
     consent: Consent = UNCHECKED,
 ) -> Job:
-    """Start a replay job. Requires the replay permission on the source and target vhosts.
+    """Start a replay job.
 
     The job replays no more messages than the user confirmed in `consent`. If there was a dry run, pass its result as
     `summary` to store it with the job.
@@ -167,26 +166,11 @@ def start_audited_replay(
     Raises RefusedError, ActionRefusedError, UnavailableSourceOrTargetError and ConfirmationRequiredError. Raises
     BusyError if it conflicts with an unfinished job.
     """
-    request = _validate_request(actor, broker, request)
-    intent = {
-        **_build_audit_details_for_target(broker, request),
-        "first": request.first,
-        "rate": request.rate,
-        "canary": request.canary or None,
-        "chosen": not request.select.selects_all,
-        "groups": request.select.group_keys or None,
-        "also_replayed_often": request.often or None,
-        "pause_on_failures": request.pause_on_failures or None,
-        "max_backlog": request.max_backlog,
-        "undo_of": request.undo_of,
-        "keeps_undo": request.job_spec.keeps_undo or None,
-        **request.describe_message_options(),
-    }
-    if request.edit is not None:
-        intent |= {"digest": request.select.digests[0], "edited": request.edited_parts, "original": "removed"}
+    actor, broker = access.actor, access.broker
+    request = access.validate_request(request)
     with (
         failures.convert_broker_errors(actor.rights, request.to_broker or broker),
-        _audit_queue_action(actor, request.audit_action, broker, request, intent) as done,
+        _audit(access, request, "start") as done,
     ):
         ready = check_source_and_target(actor.rights, broker, request)
         confirmed = confirm_replay(actor, broker, request, consent)
@@ -220,39 +204,14 @@ def _refuse_if_target_would_overflow(actor: Actor, broker: Broker, request: Repl
         )
 
 
-def _validate_request(actor: Actor, broker: Broker, request: ReplayRequest) -> ReplayRequest:
-    """Validate a replay request and the user's permissions on its target, and return the normalized request.
-
-    Raises InvalidReplayError and RefusedError.
-    """
-    request = request.normalize(broker)
-    request.validate()
-    if request.away == "nowhere":
-        require_permission(actor.rights, Permission.PURGE, broker, request.vhost)
-    if request.to_broker is not None or request.to_vhost is not None:
-        require_permission(actor.rights, Permission.REPLAY, request.to_broker or broker, request.target_vhost)
-    return request
-
-
-def _audit_queue_action(
-    actor: Actor, action: str, broker: Broker, request: ReplayRequest, intent: Mapping[str, object]
-) -> AbstractContextManager[AuditedAction]:
-    vhost, queue = request.vhost, request.queue
+def _audit(access: ReplayAccess, request: ReplayRequest, attempt: Attempt) -> AbstractContextManager[AuditedAction]:
+    action, intent = describe_attempt(access.broker, request, attempt)
     return act(
-        actor,
+        access.actor,
         action,
         needs=None,
-        permission=Permission.REPLAY,
-        broker=broker,
-        vhost=vhost,
-        subject=queue,
+        broker=access.broker,
+        vhost=request.vhost,
+        subject=request.queue,
         intent=intent,
     )
-
-
-def _build_audit_details_for_target(broker: Broker, request: ReplayRequest) -> dict[str, object]:
-    return {
-        "to": describe_target(request.target, request.to_broker),
-        "to_broker_id": (request.to_broker or broker).pk,
-        "to_vhost": request.target_vhost,
-    }

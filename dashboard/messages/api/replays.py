@@ -34,6 +34,7 @@ from dashboard.core.api.openapi import build_openapi_error_response, build_opena
 from dashboard.core.api.schemas import Page, build_page
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import replay_controls, replays
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import InvalidReplayError, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.reveal import reveal_ledger
@@ -111,8 +112,9 @@ def start_replay(
     warnings = [f"rate: {rate_warning}"] if rate_warning else []
     collected_note = "" if spec.from_archive else describe_collected(broker.pk, spec.vhost, spec.queue, REPLAY_ADVICE)
     try:
+        access = authorize_replay(actor, broker, spec, "dry_run" if body.dry_run else "start")
         if body.dry_run:
-            dry_run = replays.simulate_replay(actor, broker, spec)
+            dry_run = replays.simulate_replay(access, spec)
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
             fields = {
@@ -127,7 +129,7 @@ def start_replay(
                 HTTPStatus.OK,
                 DryRunAnswer.model_validate(fields | {"warnings": warnings, "collected_note": collected_note}),
             )
-        job = replays.start_audited_replay(actor, broker, spec, consent=body.to_consent())
+        job = replays.start_audited_replay(access, spec, consent=body.to_consent())
     except InvalidReplayError as error:
         raise ProblemError(422, str(error)) from error
     except UnavailableSourceOrTargetError as error:

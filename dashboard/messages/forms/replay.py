@@ -171,7 +171,7 @@ class ReplayForm(Form):
             return replace(request, often=True)
         return replace(
             self._apply_target(request),
-            to_vhost=values["to_vhost"] or None,
+            to_vhost=parse_target_vhost(self._params),
             to_broker=to_broker,
             canary=values["canary"] or 0,
             stop_after=values["stop_after"],
@@ -191,6 +191,11 @@ class ReplayForm(Form):
             case "exchange":
                 return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
         return request
+
+
+def parse_target_vhost(params: QueryDict) -> str | None:
+    """Return the target vhost, or None for the source vhost. The rest of the form may be invalid."""
+    return remove_nul_characters(str(params.get("to_vhost", ""))) or None
 
 
 def parse_replay_rate(text: str) -> float | None:

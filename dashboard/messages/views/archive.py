@@ -38,6 +38,7 @@ from dashboard.core.ids import parse_whole_number
 from dashboard.core.responses import build_download_response, sanitize_local_path
 from dashboard.messages.actions import archive
 from dashboard.messages.actions.put_back import start_put_back
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scan_selections import build_reference
@@ -83,13 +84,13 @@ def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResp
 def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
     (queue, broker), actor = get_queue_or_404(request, broker_id), get_request_actor(request)
-    require_permission(actor.rights, Permission.REPLAY, broker, queue.vhost)
     move = ReplayRequest(queue.vhost, queue.name, away="inbox")
+    access = authorize_replay(actor, broker, move)
     next_url = sanitize_local_path(request.GET.get("next", ""))
     back_url = next_url or build_dead_letters_url(broker.pk, queue.vhost, queue.name)
     try:
         if shown := parse_whole_number(request.POST.get("shown")):
-            job = start_audited_replay(actor, broker, replace(move, first=shown))
+            job = start_audited_replay(access, replace(move, first=shown))
             return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
             count = check_source_and_target(actor.rights, broker, move)

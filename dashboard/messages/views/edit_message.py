@@ -39,6 +39,7 @@ from dashboard.messages.actions.edited_replays import (
     build_edit_request,
     publish_edited_copy,
 )
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.saved_header_edits import load_header_edits
@@ -59,8 +60,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
-    for permission in (Permission.PEEK, Permission.REPLAY):
-        require_permission(rights, permission, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost)
+    access = authorize_replay(get_request_actor(request), broker, ReplayRequest(vhost, read_param(request.GET, "name")))
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
     try:
         original = (
@@ -88,14 +89,13 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     if json_error and "send_invalid_json" not in request.POST:
         form.add_error("body", json_error)
     if form.is_valid():
-        actor = get_request_actor(request)
         keeps_key = form.cleaned_data["keep_routing_key"]
         replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
         try:
             if form.cleaned_data["remove_original"]:
                 _require_promised_undo(request, replay)
-                return redirect("pages:replay", start_audited_replay(actor, broker, replay).pk)
-            publish_edited_copy(actor, broker, original, form.message, replay)
+                return redirect("pages:replay", start_audited_replay(access, replay).pk)
+            publish_edited_copy(access, original, form.message, replay)
         except (ActionRefusedError, JobError) as error:
             problem = str(error)
         else:

@@ -21,10 +21,9 @@ from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
-from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
-from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
+from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import (
     ConfirmationPrompt,
@@ -34,10 +33,11 @@ from dashboard.common.confirmations.views import (
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.ids import parse_id
 from dashboard.messages.actions import replays, saved_header_edits, scans
+from dashboard.messages.actions.replay_authorization import ReplayAccess, authorize_replay
 from dashboard.messages.actions.replay_confirmation import forecast_undo, preview_replay
 from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
-from dashboard.messages.forms.replay import ReplayForm
+from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import count_collected
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
@@ -87,9 +87,11 @@ class _Preview:
 class _ReplayDialog:
     """Handles one request. The template reads the public attributes."""
 
-    def __init__(self, request: HttpRequest, broker: Broker, params: QueryDict, away: Away) -> None:
+    def __init__(self, request: HttpRequest, access: ReplayAccess, params: QueryDict, away: Away) -> None:
+        broker = access.broker
         self._request = request
-        self._actor = get_request_actor(request)
+        self._access = access
+        self._actor = access.actor
         self._rights = self._actor.rights
         self._broker = broker
         self._params = params
@@ -180,7 +182,7 @@ class _ReplayDialog:
     def _preview_or_start(self) -> HttpResponse | None:
         if self.scan_status.progress or not self.form.is_valid():
             return None
-        replay = self.source.limit_request(self.form.to_replay_request(self._find_target_broker()))
+        replay = self.source.limit_request(self.form.to_replay_request(self._access.target.broker))
         if replay.select.count == 0:
             self.hint = "These messages were already replayed, archived or deleted."
             if self.form.has_filters:
@@ -198,14 +200,9 @@ class _ReplayDialog:
             self.preview = self._build_preview(replay)
         return None
 
-    def _find_target_broker(self) -> Broker | None:
-        if broker_id := self.form.cleaned_data["to_broker"]:
-            return get_broker_or_404(self._rights, parse_id(broker_id))
-        return None
-
     def _start(self, replay: ReplayRequest) -> HttpResponse:
         consent = parse_posted_confirmation(self._request)
-        job = replays.start_audited_replay(self._actor, self._broker, replay, _load_summary(self._request), consent)
+        job = replays.start_audited_replay(self._access, replay, _load_summary(self._request), consent)
         for header, action in self.form.header_edits_to_save.items():
             saved_header_edits.save_header_edit(self._actor, self._broker, self.vhost, self.queue, header, action)
         return redirect("pages:replay", job.pk)
@@ -213,9 +210,9 @@ class _ReplayDialog:
     def _build_preview(self, replay: ReplayRequest, reason: str = "") -> _Preview:
         replay = replay.normalize(self._broker)
         if self._step == "try":
-            report = replays.simulate_replay(self._actor, self._broker, replay)
+            report = replays.simulate_replay(self._access, replay)
         else:
-            report = self.source.preview(self._actor, self._broker, replay)
+            report = self.source.preview(self._access, replay)
         is_filtered = not replay.select.selects_all
         summary = summarize_dry_run(report, clock.now_ms(), first=None if is_filtered else replay.first)
         ticked = len(replay.select.digests) if is_filtered else None
@@ -273,9 +270,7 @@ def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpRespo
     params = _read_params(request)
     vhost = read_param(params, "vhost")
     require_vhost_access(rights, broker, vhost)
-    require_permission(rights, Permission.REPLAY, broker, vhost)
-    if away == "nowhere":
-        require_permission(rights, Permission.PURGE, broker, vhost)
+    access = authorize_replay(get_request_actor(request), broker, _parse_source_and_target(rights, params, away))
     if not vhost or not params.get("name"):
         raise Http404("This URL names no queue.")
     is_whole_queue = params.keys() & set(_SELECTION_PARAMS) == {"vhost", "name"}
@@ -286,7 +281,7 @@ def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpRespo
         and count_collected(broker.pk, vhost, read_param(params, "name"))
     ):
         params["archived"] = "1"
-    return _ReplayDialog(request, broker, params, away).respond()
+    return _ReplayDialog(request, access, params, away).respond()
 
 
 @require_http_methods(["GET", "POST"])
@@ -314,6 +309,16 @@ def _read_params(request: HttpRequest) -> QueryDict:
         params["to"] = "own_queue"
     params.pop(read_param(params, "forget"), None)
     return params
+
+
+def _parse_source_and_target(rights: Rights, params: QueryDict, away: Away) -> ReplayRequest:
+    """Return the part of the request that determines the required permissions. Raises Http404."""
+    request = ReplayRequest(read_param(params, "vhost"), read_param(params, "name"), away=away)
+    if away:
+        return request
+    broker_id = read_param(params, "to_broker").strip()
+    to_broker = get_broker_or_404(rights, parse_id(broker_id)) if broker_id else None
+    return replace(request, to_broker=to_broker, to_vhost=parse_target_vhost(params))
 
 
 def _load_summary(request: HttpRequest) -> DryRunSummary | None:

@@ -37,6 +37,7 @@ from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.responses import build_download_response, redirect_with_full_page_load
 from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
@@ -169,9 +170,8 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
     if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
         check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
-        return redirect_with_full_page_load(
-            request, reverse("pages:replay", args=[start_audited_replay(actor, broker, archive).pk])
-        )
+        job = start_audited_replay(authorize_replay(actor, broker, archive, "start"), archive)
+        return redirect_with_full_page_load(request, reverse("pages:replay", args=[job.pk]))
     archived = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_ARCHIVE_AT_MOST_S)
     messages.success(request, f"Archived {format_message_count(len(archived.ids))}. {archived.fewer}".strip())
     return redirect_with_full_page_load(request, get_archive_url(broker.pk, queue.vhost, queue.name))
