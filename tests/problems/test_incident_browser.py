@@ -14,7 +14,7 @@ from playwright.sync_api import Page, expect
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -30,7 +30,6 @@ ESCALATE = (
 
 def test_owner_acknowledges_incident_and_undoes_policy_change(
     page: Page,
-    complaints: BrowserErrors,
     make_dashboard: Callable[..., DashboardServer],
     any_broker: TestBroker,
     vhost: str,
@@ -94,10 +93,6 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
         expect(page).to_have_url(re.compile("q=stalled"))
         expect(page.locator("#problem-list .twist")).to_have_count(1)
         page.unroute(filtered)
-        # htmx logs the request that it canceled.
-        complaints.found[:] = [
-            line for line in complaints.found if not re.search("htmx:(sendAbort|afterRequest)", line)
-        ]
         page.get_by_role("combobox", name="Severity").select_option("critical")
         expect(page).to_have_url(re.compile(r"open=[^&].*severity=critical"))
         toggle.click()

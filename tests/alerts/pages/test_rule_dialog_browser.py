@@ -15,11 +15,9 @@ from tests.support.warren.browser import sign_in_page
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 # Polls slow down on a busy machine.
 SLOW_S = 200
-# Typing cancels the previous backtest, which htmx logs.
-ABORTED = "htmx:(sendAbort|afterRequest)"
 
 
-def test_threshold_reaches_a_new_channel_in_five_clicks(page, complaints, make_dashboard, any_broker, vhost, amqp):
+def test_threshold_reaches_a_new_channel_in_five_clicks(page, make_dashboard, any_broker, vhost, amqp):
     channel = amqp.channel()
     channel.queue_declare("orders", durable=True)
     brokers = json.dumps([{"name": "shop", **any_broker.warren_settings}])
@@ -62,7 +60,6 @@ def test_threshold_reaches_a_new_channel_in_five_clicks(page, complaints, make_d
         alert = list_alerts()[0]
     assert alert["status"] == "firing"
     assert [(one["vhost"], one["name"]) for one in alert["objects"]] == [(vhost, "orders")]
-    complaints.found[:] = [line for line in complaints.found if not re.search(ABORTED, line)]
 
 
 def test_full_form_keeps_a_new_channels_secret_through_errors(page, complaints, make_dashboard):
@@ -86,4 +83,4 @@ def test_full_form_keeps_a_new_channels_secret_through_errors(page, complaints, 
         save.click()
         expect(page.locator("#results")).to_contain_text("Sent a test notification")
     assert [request.path for request in receiver.requests] == ["/alerts?token=hush"]
-    complaints.found[:] = [line for line in complaints.found if not re.search(f"{ABORTED}|status of 422", line)]
+    complaints.found[:] = [line for line in complaints.found if "status of 422" not in line]

@@ -39,6 +39,8 @@ _ARGUMENTS = [
     "--disable-dev-shm-usage",
     "--force-color-profile=srgb",
 ]
+# htmx logs both when newer input cancels a request (hx-sync). A request that fails also logs sendError or timeout.
+_CANCELED_REQUEST = ("htmx:afterRequest", "htmx:sendAbort")
 # Playwright's default of five seconds is too short on a busy machine.
 expect.set_options(timeout=30_000)
 
@@ -58,7 +60,7 @@ class BrowserErrors:
         page.on("pageerror", lambda error: self.found.append(f"uncaught: {error}"))
 
     def _record_console_error(self, message: ConsoleMessage) -> None:
-        if message.type == "error":
+        if message.type == "error" and not message.text.startswith(_CANCELED_REQUEST):
             self.found.append(f"console: {message.text} ({message.location.get('url', '')})")
 
 
