@@ -90,7 +90,9 @@ def connect_to_redis() -> Iterator[Any]:
 
     config: RedisConfig = settings.WARREN_REDIS  # type: ignore[assignment] # callers check for None
     try:
-        with Connection(config.broker_url, ssl=config.tls, transport_options=config.transport_options) as connection:
+        with Connection(
+            config.broker_url, ssl=config.tls or False, transport_options=config.transport_options
+        ) as connection:
             # connection.channel() would retry, and hide the cause.
             channel = connection.transport.create_channel(connection.transport)
             with channel:

@@ -51,7 +51,7 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
         )
     edit = verbs.add_parser("apply", help="edit a broker's users, vhosts, permissions and limits from a file")
     edit.add_argument("broker", help="the broker's name in Warren")
-    edit.add_argument("plan", metavar="PLAN.json", help="a file of edits (see docs/reference/access.md)")
+    edit.add_argument("plan", metavar="PLAN.json", help="a file of edits (see docs/reference/manage/access.md)")
     edit.add_argument("--dry-run", action="store_true", help="only show what would change")
     edit.add_argument(
         "--close-connections",
