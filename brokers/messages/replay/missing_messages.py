@@ -15,9 +15,8 @@ class MissingMessages:
         self.assumed_redeliveries = 0
         self._reasons: list[str] = []
 
-    def record(self, source: QueueSource, missing: int, archived: int, *, has_restarted: bool) -> None:
-        """Record how many messages disappeared before the replay reached them, and the likely reasons."""
-        self.count = missing
+    def record_reasons(self, source: QueueSource, archived: int, *, has_restarted: bool) -> None:
+        """Record the likely reasons why the messages disappeared."""
         self._reasons = []
         if archived:
             self._reasons.append(f"{archived:,} {'was' if archived == 1 else 'were'} archived in the meantime.")

@@ -371,10 +371,12 @@ class QueueReplayAttempt(ReplayAttempt):
         return False
 
     def _record_disappeared_messages(self, source: QueueSource, missing: int) -> None:
+        # Keep the count even if a lookup below fails.
+        self._missing.count = missing
         archived = self.count_messages_archived_since_start()
         restarted_ms = fetch_last_restart_ms(self.source)
         has_restarted = restarted_ms is not None and restarted_ms >= (self.running.job.started_ms or 0)
-        self._missing.record(source, missing, archived, has_restarted=has_restarted)
+        self._missing.record_reasons(source, archived, has_restarted=has_restarted)
 
 
 def _has_read_too_few(source: QueueSource, plan: PassPlan, taken: int, redeliveries: int) -> bool:
