@@ -16,7 +16,7 @@ from pathlib import Path
 import numpy as np
 from django.core.management import call_command
 
-from benchmarks.support.baseline import ROOT, add_against_argument, call_in_checkout, list_checkouts
+from benchmarks.support.baseline import ROOT, add_against_argument, call_in_checkout, list_importable_checkouts
 from benchmarks.support.isolation import set_up_django, working_folder
 
 EVERY_MS = 5_000
@@ -38,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> None:
     with working_folder("warren-bench-") as folder:
-        checkouts = list_checkouts(options.against, folder)
+        checkouts = list_importable_checkouts(options.against, folder)
         runs = [(f"{label}, no windows", root, False) for label, root in reversed(checkouts.items())]
         print(f"{options.rules} rules on {options.queues:,} queues. CPU per poll, and the ratio to the first line:")
         baseline_ms = 0.0

@@ -32,7 +32,7 @@ from django.db.models import Max
 from benchmarks.support.baseline import (
     add_against_argument,
     call_in_checkout,
-    list_checkouts,
+    list_importable_checkouts,
 )
 from benchmarks.support.isolation import set_up_django, working_folder
 from tests.support.rabbitmq.brokers import TestBroker
@@ -88,7 +88,7 @@ def run(options: argparse.Namespace) -> None:
         options.from_archive,
     )
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
-        checkouts = list_checkouts(options.against, folder)
+        checkouts = list_importable_checkouts(options.against, folder)
         set_up_django(folder, "CRITICAL")
         node = OwnBroker(folder / "rabbitmq", plugins=["rabbitmq_shovel"])
         stack.callback(node.stop)

@@ -21,7 +21,7 @@ from benchmarks.support.baseline import (
     ROOT,
     add_against_argument,
     call_in_checkout,
-    list_checkouts,
+    list_importable_checkouts,
 )
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.incremental_parser import IncrementalParser
@@ -73,7 +73,7 @@ def run(options: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="warren-poll-") as name:
         folder = Path(name)
         print(f"{'median ms':<12}", *(f"{share:>5.0%} busy" for share in _BUSY_SHARES))
-        runs = [(label, root, False) for label, root in list_checkouts(options.against, folder).items()]
+        runs = [(label, root, False) for label, root in list_importable_checkouts(options.against, folder).items()]
         for label, root, is_plain in (*runs, ("plain parser", ROOT, True)):
             data = tempfile.mkdtemp(dir=folder)
             medians = call_in_checkout(root, _measure_polls, data, options.queues, options.polls, is_plain)

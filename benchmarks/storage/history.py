@@ -15,7 +15,7 @@ from benchmarks.support.baseline import (
     ROOT,
     add_against_argument,
     call_in_checkout,
-    list_checkouts,
+    list_importable_checkouts,
 )
 from benchmarks.support.prometheus import Prometheus, find_prometheus_binaries, sum_file_sizes
 from benchmarks.support.results import Result
@@ -38,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> list[Result]:
     with tempfile.TemporaryDirectory(prefix="warren-history-") as name:
-        return _measure_histories(Path(name), list_checkouts(options.against, Path(name)))
+        return _measure_histories(Path(name), list_importable_checkouts(options.against, Path(name)))
 
 
 def _measure_histories(folder: Path, checkouts: dict[str, Path]) -> list[Result]:

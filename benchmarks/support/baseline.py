@@ -1,4 +1,4 @@
-"""Runs a benchmark on another version of Warren (1.0 or later), to compare both in one run."""
+"""Runs a benchmark on another version of Warren, to compare both in one run."""
 
 from __future__ import annotations
 
@@ -24,9 +24,7 @@ print(json.dumps(getattr(importlib.import_module(module), function)(*arguments))
 
 
 def add_against_argument(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--against", metavar="FOLDER_OR_REVISION", help="also measure this checkout or git revision (1.0 or later)"
-    )
+    parser.add_argument("--against", metavar="FOLDER_OR_REVISION", help="also measure this checkout or git revision")
 
 
 def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
@@ -40,10 +38,16 @@ def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
     return checkouts
 
 
+def list_importable_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
+    """Like `list_checkouts`, for benchmarks that use `call_in_checkout` and so depend on Warren's module paths."""
+    checkouts = list_checkouts(against, folder)
+    if not all((root / "brokers" / "core").is_dir() for root in checkouts.values()):
+        sys.exit("This benchmark imports Warren's modules, so --against requires Warren 1.2 or later.")
+    return checkouts
+
+
 def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: object) -> Any:
     """Call a benchmark's function in a new process, on a checkout's code. Arguments and result are passed as JSON."""
-    if not (root / "brokers" / "core").is_dir():
-        sys.exit("This benchmark imports Warren's modules, so --against requires Warren 1.2 or later.")
     request = json.dumps([str(ROOT), function.__module__, function.__name__, arguments])
     output = subprocess.check_output([sys.executable, "-c", _CHILD], cwd=root, input=request, text=True)
     return json.loads(output.splitlines()[-1])
