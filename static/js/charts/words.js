@@ -1,4 +1,4 @@
-// Formats numbers and durations for charts. The output must match dashboard/core/formats.py.
+// Formats numbers and durations for charts. The output must match brokers/core/text/formats.py.
 
 import { duration } from "../core/duration.js";
 

@@ -1,4 +1,4 @@
-"""A rule fires and notifies when a queue on a real broker fills. test_story_browser.py covers resolving."""
+"""A rule fires and notifies when a queue on a real broker fills. test_alert_lifecycle_browser.py covers resolving."""
 
 from __future__ import annotations
 
