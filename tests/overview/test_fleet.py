@@ -278,6 +278,15 @@ def test_dead_letter_total_shows_the_queue_count() -> None:
     assert (made.cells["page.dead"].text, made.cells["page.dead.detail"].text) == ("10", "in 1 queue")
 
 
+def test_dead_letters_are_unknown_before_the_first_definitions() -> None:
+    broker = make_broker("new")
+    append_snapshot(broker, {Kind.QUEUE: [SnapshotObject("shop", "orders.dlq", {"ready": 200, "unacked": 0})]})
+    cells = fleet(load_rights(make_user("v", Role.VIEWER)), ZONE, now()).cells
+    assert cells["page.dead"].unknown == "Waiting for data from new."
+    assert cells["page.dead.detail"].text == ""
+    assert (cells["page.depth"].text, cells["page.depth.detail"].text) == ("200", "ready")
+
+
 def test_totals_are_unknown_before_the_first_poll() -> None:
     broker = make_broker("new")
     made = fleet(load_rights(make_user("v", Role.VIEWER)), ZONE, now())

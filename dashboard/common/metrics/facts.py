@@ -24,6 +24,7 @@ from brokers.polling.state import BrokerState
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.registry.models import Broker
+from brokers.registry.slots import UNDEFINED
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
 from dashboard.core.batch import run_query_once_per_batch
@@ -55,6 +56,12 @@ class VisibleBrokerState(BrokerFacts):
     def get_metric_total(self, name: str) -> float:
         """Return a metric's total over the vhosts that the user can see, or NaN if it is unknown."""
         return self.totals.get(name, NAN)
+
+    @property
+    def is_awaiting_definitions(self) -> bool:
+        """Whether a new broker's queues have depths, but its dead-letter queues aren't known yet."""
+        queues = self.snapshot.table(Kind.QUEUE).objects if self.snapshot else []
+        return bool(queues) and all(queue.detail == UNDEFINED for queue in queues)
 
     @property
     def kind(self) -> Kind:

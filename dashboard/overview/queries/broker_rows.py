@@ -102,6 +102,8 @@ def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState
 
 def count_dead_letters(facts: VisibleBrokerState) -> float:
     """Return the number of messages in a broker's dead-letter queues, NaN if unknown."""
+    if facts.is_awaiting_definitions:
+        return math.nan
     return sum(group.messages for group in facts.dead_letters)
 
 

@@ -72,9 +72,11 @@ def _build_ready_message_total_cells(top: TopQueues, why: str) -> Cells:
     missing = int(np.isnan(values).sum())
     ready = math.nan if missing and missing == len(values) else float(np.nansum(values))
     partly = f"ready, {formats.format_queue_count(missing)} not reporting" if missing and not math.isnan(ready) else ""
+    is_unfiltered = any(one.facts.is_awaiting_definitions for one in fresh)
+    scope = "ready" if is_unfiltered else "ready, excluding dead letters and streams"
     return {
         "page.depth": cell_builders.build_count_cell(ready, why),
-        "page.depth.detail": Cell(text=partly or "ready, excluding dead letters and streams"),
+        "page.depth.detail": Cell(text=partly or scope),
     }
 
 

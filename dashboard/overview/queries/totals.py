@@ -85,10 +85,11 @@ def build_live_totals(all_facts: Sequence[VisibleBrokerState], zone: dt.tzinfo) 
     groups = [group for facts in fresh for group in facts.dead_letters]
     untold = next((facts for facts in fresh if math.isnan(count_dead_letters(facts))), None)
     cells["page.dead"] = cell_builders.build_count_cell(
-        sum(group.messages for group in groups) if fresh else math.nan,
+        sum(map(count_dead_letters, fresh)) if fresh else math.nan,
         cell_builders.explain_missing_data(untold) if untold else none,
     )
-    cells["page.dead.detail"] = Cell(text=_describe_dead_letter_queues(groups) if fresh else "")
+    are_queues_known = bool(fresh) and not any(facts.is_awaiting_definitions for facts in fresh)
+    cells["page.dead.detail"] = Cell(text=_describe_dead_letter_queues(groups) if are_queues_known else "")
     connections = sum_broker_totals(seen_whole, "connections")
     cells["page.connections"] = cell_builders.build_count_cell(connections, explain_unknown_sum("connections"))
     cells["page.connections.spark"] = _build_unfilled_sparkline(sum_sparklines(seen_whole, "connections"))
