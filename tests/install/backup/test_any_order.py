@@ -27,7 +27,8 @@ from tests.install.backup.commands import add_user, create_token, dump_database,
 from tests.install.backup.conftest import use_database
 from tests.releases.sample.encrypted import read_encrypted_values
 
-pytestmark = pytest.mark.slow
+# Each seed runs 180 steps through the real commands, which is slow on a shared core.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 RUNS, STEPS = 6, 30
 ACTIONS = (
     *("back_up", "add_key", "put_key_back", "add_secrets", "add_token", "revoke_token"),
