@@ -122,6 +122,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/messages/replays/test_live_failures.py",
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
+    "--ignore=tests/releases/test_upgrade.py",
     "--ignore=tests/soak/test_channel_limit.py",
     "--ignore=tests/soak/test_conservation.py",
     "--ignore=tests/soak/test_open_dashboard.py",
@@ -188,6 +189,14 @@ RELEASE = (
         _pytest(*_find_promise_files(), markers="promise", workers=0),
         (NEWEST,),
         {"WARREN_TEST_PROFILE": "production-without-prometheus"},
+    ),
+    *(
+        Stage(
+            f"released-{engine}",
+            "Every release's database and backup, upgraded and restored",
+            (*_pytest("releases/test_upgrade.py", workers=2), "--dist=load", "-k", selection),
+        )
+        for engine, selection in (("sqlite", "sqlite"), ("postgresql", "not sqlite"))
     ),
     Stage(
         "rolling-upgrade",
