@@ -62,7 +62,7 @@ def prepare_installation(
     the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
-        migrated = _migrate_if_keys_fit()
+        migrated = _migrate_if_keys_fit(say)
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         create_rollback_guard()
@@ -77,7 +77,7 @@ def prepare_installation(
         return PrepareOutcome(migrated, brokers, sign_in, invalid_config=invalid)
 
 
-def _migrate_if_keys_fit() -> bool:
+def _migrate_if_keys_fit(say: Callable[[str], object]) -> bool:
     """Check the keys first, because a refused upgrade can't reverse its migrations."""
     if not list_unapplied_migrations():
         return False
@@ -85,6 +85,7 @@ def _migrate_if_keys_fit() -> bool:
         verify_keys_for_upgrade()
     except WrongKeysError as error:
         raise CannotStartError(str(error)) from error
+    say("Migrating the database. This can take a few minutes.")
     return apply_migrations()
 
 

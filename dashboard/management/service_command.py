@@ -22,6 +22,11 @@ class ServiceCommand(WarrenCommand):
             options["stderr"] = _JsonLogWriter(options.get("stderr") or sys.stderr, logging.ERROR)
         return super().execute(*args, **options)
 
+    def report_progress(self, line: str) -> None:
+        """Write a line immediately, even if the output is a pipe or a file."""
+        self.stdout.write(line)
+        self.stdout.flush()
+
 
 class _JsonLogWriter(TextIOBase):
     def __init__(self, stream: TextIO, level: int) -> None:

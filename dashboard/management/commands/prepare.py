@@ -47,7 +47,7 @@ class Command(ServiceCommand):
                 # Migrating needs no Redis, so a script may start Redis later.
                 checks = BEFORE_MIGRATING if wait else relax_check(BEFORE_MIGRATING, "redis")
                 enforce_checks(Stage.PREPARE, checks, wait_s=wait)
-                done = prepare_installation(settings.WARREN_BROKERS, self.stdout.write, strict=True)
+                done = prepare_installation(settings.WARREN_BROKERS, self.report_progress, strict=True)
         except CannotStartError as error:
             self.stderr.write(str(error))
             sys.exit(1)
