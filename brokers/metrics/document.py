@@ -21,6 +21,7 @@ each metric's formula and source.
   dash on a page and `null` in the API. Pages and the API give the reason.
 - A **rate** is listed next to its counter. It is the counter's per-second increase since a sample at least 9 s earlier, and is
   unknown if the counter decreased (after a restart, or when a channel closed). Broker and vhost counters continue across restarts.
+  They restart at zero if their source changes, such as from the management API to Prometheus.
 - Growth and drain time cover the last 1 or 10 minutes, or two chart steps if that is longer.
 - For a group of objects, values are summed and derived metrics are computed from the sums, unless the table says otherwise.
 """

@@ -6,6 +6,8 @@ since the baseline, which is the last snapshot for which every node responded. T
 - If a counter decreased or its node restarted, the counter was reset, so its whole value is added.
 - If a counter did not exist at the baseline, its whole value is added.
 - If a counter existed but its baseline value is unknown, nothing is added.
+
+After a change of source, the increase is unknown. Totals then restart at zero, so that rates have a gap, not a dip.
 """
 
 from __future__ import annotations
@@ -92,7 +94,7 @@ def compute_counter_running_total(
     if base is None or math.isnan(sum_at_base):
         return float(sum(values.values()))
     if base.source != now.source:
-        return sum_at_base
+        return 0.0
     return sum_at_base + sum(
         value
         if part in restarted and base.get_last_known_counter_values(part)

@@ -86,7 +86,7 @@ def compute_counter_increase_per_object(
     if base.frame is None:  # the first snapshot starts from the broker's existing counts
         return now
     if base.parts is None or base.parts.source != reading.source:
-        # After a change of source, the increase is zero.
+        # After a change of source, the totals restart at zero.
         return {name: np.where(np.isnan(values), np.nan, 0.0) for name, values in now.items()}
     changed = NodeChanges.from_scrape(base, scrape, restarted)
     if changed is not None and reading.counted:

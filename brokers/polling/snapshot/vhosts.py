@@ -78,13 +78,13 @@ def build_vhost_table(
                 table, kind, names, base, reading, scrape, labels, restarted
             )
             for name in names:
-                before = _get_previous_vhost_totals(slots, base, name)
+                before = _get_previous_vhost_totals(slots, base, name, reading.source)
                 # A vhost without queues has an increase of zero.
                 sums = sum_by_object_id(slots, [(where, grown[name])], placing, unsaid=0.0)
                 columns[name] = np.full(len(slots), np.nan) if scrape.has_missing_counters else before + sums
     else:
         for name in VHOST_COUNTERS:
-            before = _get_previous_vhost_totals(slots, base, name)
+            before = _get_previous_vhost_totals(slots, base, name, reading.source)
             columns[name] = np.array(
                 [
                     _compute_vhost_counter_running_total(
@@ -97,9 +97,11 @@ def build_vhost_table(
     return Table(placing.to_uint32(slots), columns)
 
 
-def _get_previous_vhost_totals(slots: NDArray[np.int64], base: CounterBaseline, name: str) -> NDArray[np.float64]:
-    """Return each vhost's running total for a counter in the baseline snapshot, or 0 if there is none."""
-    if base.frame is None:
+def _get_previous_vhost_totals(
+    slots: NDArray[np.int64], base: CounterBaseline, name: str, source: str
+) -> NDArray[np.float64]:
+    """Return each vhost's running total for a counter in the baseline snapshot, or 0 if it has none from `source`."""
+    if base.frame is None or (base.parts is not None and base.parts.source != source):
         return np.zeros(len(slots))
     table = base.frame.table(Kind.VHOST)
     before = np.array([table.value(slot, name) for slot in slots.tolist()], dtype=np.float64)
@@ -116,7 +118,7 @@ def _compute_vhost_counter_running_total(
     """
     now = parts.counts.get(f"{counters.VHOST}{vhost}", {}).get(counter, math.nan)
     if base is not None and base.source != parts.source:
-        return math.nan if math.isnan(now) else before
+        return math.nan if math.isnan(now) else 0.0
     at_base = base.counts.get(f"{counters.VHOST}{vhost}") if base else None
     # A newly seen vhost contributes its whole count.
     if at_base is None or (anew and nodes == 1):

@@ -49,9 +49,9 @@ def test_sum_is_unknown_if_any_counter_is_unknown() -> None:
     assert math.isnan(compute_counter_running_total("published", RawCounters("prometheus", {}), make_parts(a=5), 6))
 
 
-def test_switching_the_data_source_does_not_increase_the_total() -> None:
+def test_switching_the_data_source_restarts_the_total() -> None:
     now = RawCounters("management", {"overview": {"published": 1_000_000.0}})
-    assert compute_counter_running_total("published", now, make_parts(a=5), 100) == 100
+    assert compute_counter_running_total("published", now, make_parts(a=5), 100) == 0
 
 
 @given(st.lists(st.lists(st.integers(0, 10**6), min_size=1, max_size=4), min_size=2, max_size=12))

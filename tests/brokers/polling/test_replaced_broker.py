@@ -55,9 +55,9 @@ def test_changing_the_broker_url_does_not_inflate_totals(tick: Poll, older_s: in
         assert poll_published_totals(row, tick) == (200, 200)
         services.edit_broker(row.pk, replace(load_broker_settings(row), management_url=there.url()))
         row.refresh_from_db()
-        assert poll_published_totals(row, tick) == (200, 200)
+        assert poll_published_totals(row, tick) == (0, 0)
         publish(there, 30)
-        assert poll_published_totals(row, tick) == (230, 230)
+        assert poll_published_totals(row, tick) == (30, 30)
 
 
 def route_management_to(other: SimulatedCluster, one: SimulatedCluster) -> Answer:

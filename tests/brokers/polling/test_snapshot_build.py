@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import numpy as np
 
 from brokers.metrics.series.metrics import METRICS, Kind
+from brokers.metrics.series.rates import compute_rates
 from brokers.polling.responses.types import NodeReport, ObjectMetrics, Samples, Scrape
 from brokers.polling.snapshot.build import BuiltSnapshot, build_snapshot
 from brokers.polling.snapshot.counter_source import CounterBaseline, CounterSource
@@ -326,23 +327,30 @@ def test_stale_uptime_is_not_mistaken_for_a_restart() -> None:
     assert second.frame.table(Kind.VHOST).value(0, "published") == 1e6
 
 
-def test_switching_from_prometheus_to_management_api_keeps_totals() -> None:
+def test_rates_are_unknown_at_each_switch_between_prometheus_and_management_api() -> None:
     labels = make_label_cache([("/", "q0")])
-    first = build_test_snapshot(
-        Scrape(1000, RUNNING, {"a": make_node_samples({"q0": 0}, {"q0": 100}, 100), "b": make_node_samples({})}), labels
-    )
-    figures = ObjectMetrics([("/", "q0")], {"delivered": np.array([5e6])})
-    other = Scrape(
-        6000,
-        RUNNING,
-        None,
-        queues=figures,
-        vhosts=ObjectMetrics([("", "/")], {"delivered": np.array([5e6])}),
-        overview={"published": 5e6},
-    )
-    second = build_test_snapshot(other, labels, make_next_base(first), MANAGEMENT).frame
-    assert second.table(Kind.VHOST).value(0, "delivered") == 100
-    assert second.table(Kind.BROKER).value(0, "published") == 100
+    times_ms = np.arange(1, 7) * 10_000
+    sources = (PROMETHEUS, PROMETHEUS, MANAGEMENT, MANAGEMENT, PROMETHEUS, PROMETHEUS)
+    base = CounterBaseline()
+    totals = []
+    for at_ms, source in zip(times_ms.tolist(), sources, strict=True):
+        count = at_ms // 1000
+        if source is PROMETHEUS:
+            samples = {"a": make_node_samples({"q0": 0}, {"q0": count}, count), "b": make_node_samples({})}
+            scrape = Scrape(at_ms, RUNNING, samples)
+        else:
+            delivered = {"delivered": np.array([5e6 + count])}
+            queues = ObjectMetrics([("/", "q0")], delivered)
+            vhosts = ObjectMetrics([("", "/")], delivered)
+            scrape = Scrape(at_ms, RUNNING, None, queues=queues, vhosts=vhosts, overview={"published": 5e6 + count})
+        built = build_test_snapshot(scrape, labels, base, source)
+        base = make_next_base(built)
+        table = built.frame.table
+        totals.append((table(Kind.VHOST).value(0, "delivered"), table(Kind.BROKER).value(0, "published")))
+
+    rates = compute_rates(times_ms, np.array(totals).T, 60_000)
+
+    np.testing.assert_array_equal(rates, [[np.nan, 1] * 3] * 2)
 
 
 def test_unreadable_vhost_has_unknown_metrics() -> None:
