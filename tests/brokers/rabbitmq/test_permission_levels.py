@@ -37,6 +37,7 @@ from brokers.topology.retry import plan_retry
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.topology import actions as retries
+from tests.messages.tap.support import read_bodies, watch
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, replay
@@ -104,6 +105,13 @@ class Features:
     def publish(self) -> None:
         assert self.api.status(f"{self.queues}/work/publish", "POST", {"messages": [{}]}) == 200
         assert self.shop.bodies("work") == [b""]
+
+    def watch_live(self) -> None:
+        self.shop.channel.queue_bind("work", "amq.topic", "order.*")
+        with watch(self.row, self.vhost) as session:
+            self.shop.channel.basic_publish("amq.topic", "order.new", b"1")
+            assert read_bodies(session, 1) == [b"1"]
+        assert [body for _, _, body in self.shop.take("work")] == [b"1"]
 
     def replay(self, user_id: str | None = None) -> None:
         self.shop.dead_letter([b"1"], lambda _: pika.BasicProperties(user_id=user_id))
@@ -181,6 +189,7 @@ USES: dict[str, Callable[[Features], None]] = {
     "Metrics, alerts and topology": Features.monitor,
     "Peek, archive and purge": Features.peek,
     "Publish": Features.publish,
+    "Watch live": Features.watch_live,
     "Replay": Features.replay,
     "Safety queue for messages at their delivery limit": Features.safety_queue,
     "Flow probe": Features.probe,
@@ -193,6 +202,10 @@ USES: dict[str, Callable[[Features], None]] = {
     "Definitions: export, backup and import": Features.definitions,
     "Keep user_id on replay": Features.keep_user_id,
 }
+
+
+def test_every_feature_has_a_test() -> None:
+    assert set(USES) == {feature.name for feature in FEATURES}
 
 
 @pytest.mark.slow

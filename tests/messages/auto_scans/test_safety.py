@@ -42,7 +42,7 @@ def test_unsafe_queues_get_a_reason_and_no_delivery(broker, site: Site, monkeypa
         expected["delay.dlq"] = "Delayed retry"
     if broker.release == (3, 10):
         site.declare("negative.dlq", 3, "quorum", **{"x-delivery-limit": -1})
-        expected["negative.dlq"] = "without x-delivery-limit"
+        expected["negative.dlq"] = "x-delivery-limit argument. Declare the queue without it."
     site.poll()
     assert set(site.run_due_scans()) == set(expected)
     # A recorded read would hide the failures of real consumers.
