@@ -58,7 +58,7 @@ def see(page, *texts):
 def test_1_overview(page, demo):
     demo.wait_for_log("Notification to")
     page.goto("/brokers/1")
-    see(page, "orders.export", "sent without confirms")
+    see(page, "orders.export", "/s published")
     expect(page.locator("#live-state")).to_have_text("Live")
     click(page, "Vhost")
     page.get_by_role("banner").get_by_text("shop", exact=True).click()

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from contextlib import suppress
 
 import pytest
 import requests
+from django.utils.html import strip_tags
 
 from dashboard.demo.local_rabbitmq import load_broker
 from tests.support.waiting import wait_until
@@ -32,8 +34,11 @@ def start(make_dashboard, tmp_path):
         session.headers["Connection"] = "close"
 
         def is_complete():
-            overview, usage = (session.get(f"{server.url}/brokers/1{path}").text for path in ("", "/access/usage"))
-            return "sent without confirms" in overview and usage.count("Collecting") == 4
+            cluster, usage = (
+                session.get(f"{server.url}/brokers/1/{path}").text for path in ("cluster", "access/usage")
+            )
+            # Only Prometheus reports this rate.
+            return re.search(r"Without confirms\s+\d", strip_tags(cluster)) and usage.count("Collecting") == 4
 
         wait_until(is_complete, 240, "Prometheus metrics and all usage sources", lambda: server.log)
         return server, load_broker(tmp_path / "data/rabbitmq")

@@ -130,7 +130,7 @@ def poll_until_prometheus_is_used(row: Broker, tick: Poll) -> None:
     """Poll until the counter baseline includes Prometheus, or fail.
 
     If discovery times out, Warren uses the management API for a minute, which is as long as `poll_until` waits. Totals
-    omit the traffic between the polls before and after the switch, because the two APIs' counters aren't comparable.
+    restart at the switch, because the two APIs' counters aren't comparable.
     """
 
     def rediscover_and_poll(broker: Broker) -> poll.PollOutcome:
