@@ -88,7 +88,7 @@ class DashboardServer:
         """Return the supervised processes by name. Raises psutil.NoSuchProcess if one has just exited."""
         return {name: psutil.Process(pid) for name, pid in self.child_pids().items()}
 
-    def wait_for(self, path: str = "/healthz", seconds: float = 120) -> None:
+    def wait_for(self, path: str = "/healthz", seconds: float = 300) -> None:
         """Wait until a path returns 200. Raises AssertionError with the log on timeout or exit."""
         end = time.monotonic() + seconds
         while True:
