@@ -34,11 +34,12 @@ from tests.releases.source import extract_source
 from tests.support.installs.downloads import UnavailableError, skip_unavailable
 from tests.support.warren.dashboard_server import sign_in, start_dashboard
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 # The scenarios that use the running processes.
 SCENARIOS = ("queues", "replay", "archive", "webhooks", "permission-edit")
 API_PATHS = ("/readyz", "/metrics", "/api/v1/alerts", "/api/v1/problems", "/api/v1/replays", "/api/v1/audit")
+MIGRATION_TIMEOUT_S = 300
 
 
 @pytest.fixture
@@ -76,7 +77,7 @@ def test_release_keeps_working_on_the_migrated_database(release, database_url, o
     processes = old.server.child_pids()
 
     with ThreadPoolExecutor(1) as pool:
-        prepare = pool.submit(today.server.manage, "prepare", seconds=TIMEOUT_S)
+        prepare = pool.submit(today.server.manage, "prepare", seconds=MIGRATION_TIMEOUT_S)
         while wait([prepare], timeout=1).not_done:
             assert_pages_open(old, browser, paths)
         prepare.result()
