@@ -123,6 +123,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
     "--ignore=tests/releases/test_upgrade.py",
+    "--ignore=tests/soak/test_auto_scan_kills.py",
     "--ignore=tests/soak/test_channel_limit.py",
     "--ignore=tests/soak/test_conservation.py",
     "--ignore=tests/soak/test_open_dashboard.py",
