@@ -128,17 +128,21 @@ def test_queue_list_is_reused_between_fetches(tick: Poll, monkeypatch: pytest.Mo
 
 def test_disabling_the_prometheus_plugin_affects_only_one_poll(tick: Poll) -> None:
     with simulated_cluster(ONE, TWO) as cluster:
-        cluster.declare("near", ONE, ready=6).published[ONE] = 10
+        near = cluster.declare("near", ONE, ready=6)
+        near.published[ONE] = 10
         cluster.declare("far", TWO, ready=70).published[TWO] = 100
         row = make_broker(management_url=cluster.url())
         assert_stable_polls(tick, row, {"near": 6, "far": 70, "all": 76}, 2)
-        published = load_latest_snapshot(row).table(Kind.BROKER).value(0, "published")
-        assert published == 110
+        assert load_latest_snapshot(row).table(Kind.BROKER).value(0, "published") == 110
         cluster.nodes[TWO].plugins = PLUGINS[:1]
         assert tick(row) is PollOutcome.STORED
         assert math.isnan(get_ready_counts(row)["all"])
         assert_stable_polls(tick, row, {"near": 6, "far": 70, "all": 76}, 2)
-        assert load_latest_snapshot(row).table(Kind.BROKER).value(0, "published") == published
+        # The total now comes from the management API, so it restarts.
+        assert load_latest_snapshot(row).table(Kind.BROKER).value(0, "published") == 0
+        near.published[ONE] += 5
+        assert tick(row) is PollOutcome.STORED
+        assert load_latest_snapshot(row).table(Kind.BROKER).value(0, "published") == 5
         cluster.nodes[TWO].plugins = PLUGINS
         PollState.objects.filter(broker=row).update(capabilities_ms=1)  # force a capability check
         assert_stable_polls(tick, row, {"near": 6, "far": 70, "all": 76}, 2)
