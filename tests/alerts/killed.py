@@ -31,6 +31,7 @@ def main(kills: int) -> None:
         steps, step = os.pipe()
         child = os.fork()
         if child == 0:
+            os.close(steps)  # If the parent dies, the next write fails and ends this process.
 
             def tell(execute: Any, *arguments: Any, step: int = step) -> Any:
                 os.write(step, b".")

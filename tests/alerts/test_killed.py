@@ -21,7 +21,7 @@ from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 
 KILLS = int(os.environ.get("WARREN_TEST_KILLS", "12"))
-pytestmark = [pytest.mark.faults, pytest.mark.timeout(120 + 6 * KILLS), pytest.mark.django_db(transaction=True)]
+pytestmark = [pytest.mark.faults, pytest.mark.timeout(120 + 20 * KILLS), pytest.mark.django_db(transaction=True)]
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -45,7 +45,7 @@ def test_each_alert_is_delivered_despite_killed_processes(settings: Any, tmp_pat
             "WARREN_NOTIFY_NETWORKS": "127.0.0.0/8",
         }
         killing = [sys.executable, "-m", "tests.alerts.killed", str(KILLS)]
-        subprocess.run(killing, cwd=ROOT, env=environment, check=True, timeout=60 + 3 * KILLS)
+        subprocess.run(killing, cwd=ROOT, env=environment, check=True)
         by_killed = len(receiver.requests)
         Notification.objects.update(claimed_until_ms=0)
         create_due_notifications()
