@@ -12,12 +12,13 @@ from hypothesis import strategies as st
 from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
 from brokers.core.by_broker import clear_broker_caches
+from brokers.findings.faults import STOPPED_SUFFIX, ProblemIdentity
 from brokers.registry.selection import NameSelection
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import QUEUES, Cluster, create_teams
 from tests.support.examples import scale_examples
 
-pytestmark = pytest.mark.gate
+pytestmark = [pytest.mark.gate, pytest.mark.timeout(1200)]
 
 RULES = {
     "Node down": {"kind": "node", "measure": "running", "below": 1},
@@ -75,6 +76,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
     "pay",
 )
 @example([({"a": "down", "pay.a": "stopped"}, 0)], {"Long queue": (["ship"], "critical")}, {"rabbit@a"}, "")
+@example([({"pay.a": "losing"}, 180), ({"pay.a": "slow"}, 0)], {}, set(), "")
 @given(
     phases=st.lists(st.tuples(FAULTS, st.sampled_from([0, 60, 180])), min_size=1, max_size=3),
     rules=st.dictionaries(
@@ -89,6 +91,7 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
         create_teams(escalate_to=[make_webhook("manager").name], escalate_after_ms=60_000)
         Channel.objects.exclude(name="ship").update(kind="slack")
         cluster, known, names, undelivered = Cluster(clock), defaultdict(set), {}, defaultdict(set)
+        ever_sent = defaultdict(set)
         clear_broker_caches(cluster.broker.pk)
         for name, (notify, severity) in rules.items():
             make_rule(
@@ -112,13 +115,22 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                     }
                     assert message.is_resolved or not reported & known[channel], "sent twice"
                     names |= {one.problem: one.name for one in message.objects}
+                    ever_sent[channel] |= {one.problem for one in message.objects}
                     assert not silenced & {one.name for one in message.objects}
                     if channel == cluster.failing_channel and not message.is_resolved:
                         undelivered[channel] |= {one.problem for one in message.objects}
                         continue
                     known[channel] = known[channel] - reported if message.is_resolved else known[channel] | reported
         for problem in cluster.problems.all:
-            for channel in () if problem.fault.name in silenced else list_recipients(problem):
+            fault = problem.fault
+            if fault.name in silenced:
+                continue
+            if fault.code.endswith(STOPPED_SUFFIX):
+                # A loss stays listed after its channels were told that it has ended.
+                loss = ProblemIdentity(fault.broker_id, fault.kind, fault.vhost, fault.name, "losing_messages")
+                assert loss.key in ever_sent[get_owner(fault.name)], fault
+                continue
+            for channel in list_recipients(problem):
                 told = {key for key, _, severity, _ in known[channel] if severity == "critical"}
                 # A delivery that failed counts for its own problem, but never as the cause of another.
                 told |= undelivered[channel] & {problem.fault.key}
