@@ -91,5 +91,5 @@ def test_help_link_opens_the_searchable_guide(page, shop_dashboard):
     expect(guide.get_by_role("heading", level=1)).to_contain_text("Find out why a queue is behind")
     assert Axe().run(guide).response["violations"] == []
     guide.get_by_role("searchbox").fill("doubt")
-    guide.locator("#mkdocs-search-results").get_by_role("link", name="Messages in doubt").click()
-    expect(guide).to_have_url(re.compile("replays.html#messages-in-doubt"))
+    guide.locator("#mkdocs-search-results").get_by_role("link", name="Resolve messages in doubt").click()
+    expect(guide).to_have_url(re.compile("dead-letters.html#resolve-messages-in-doubt"))
