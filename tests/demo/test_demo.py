@@ -82,7 +82,7 @@ def test_demo_prints_its_url_and_password(demo: DashboardServer, folder: Path) -
 
 
 def test_demo_declares_the_sample_topology(demo: DashboardServer, folder: Path) -> None:
-    queues = {(one["vhost"], one["name"]): one for one in fetch_from_rabbitmq(folder)}
+    queues = {(one["vhost"], one["name"]): one for one in fetch_from_rabbitmq(folder, "queues")}
     exchanges = {one["name"]: one["type"] for one in fetch_from_rabbitmq(folder, "exchanges/shop")}
     assert exchanges["orders"] == "topic"
     assert {vhost for vhost, _ in queues} >= {"shop", "tenant-acme", "tenant-birch", "tenant-cedar"}
@@ -101,12 +101,12 @@ def test_demo_queues_without_consumers_have_a_length_limit(demo: DashboardServer
         return any(name in queue["arguments"] for name in limits) or "max-length" in policy
 
     unread = wait_until(
-        lambda: [one for one in fetch_from_rabbitmq(folder) if one.get("consumers") == 0],
+        lambda: [one for one in fetch_from_rabbitmq(folder, "queues") if one.get("consumers") == 0],
         60,
         "RabbitMQ counts consumers",
     )
     wait_until(
-        lambda: all(limited(one) for one in fetch_from_rabbitmq(folder) if one.get("consumers") == 0),
+        lambda: all(limited(one) for one in fetch_from_rabbitmq(folder, "queues") if one.get("consumers") == 0),
         60,
         "every queue without a consumer has a limit",
     )
