@@ -7,7 +7,6 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, quote, urljoin, urlsplit
 
@@ -15,6 +14,7 @@ import pika
 import pytest
 import requests
 
+from tests.alerts.receivers import http_receiver
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers import services
 from tests.support.servers.postgres import Postgres
@@ -24,8 +24,8 @@ from tests.support.warren.dashboard_server import ADMIN, DashboardServer, _prepa
 ROOT = Path(__file__).resolve().parents[2]
 BASE_PATH = "/tools/warren"
 URL_ATTRIBUTE = re.compile(r'\s(href|src|(?:form)?action|hx-(?:get|post)|data-[\w-]+)="(/[^"]*)"')
-# Data attributes that hold a name or a unit, such as "/" or "/s".
-NOT_A_URL = re.compile(r"/(s|min)?$")
+# Data attributes that hold a name or a unit, such as "/" or "/s", or a command to copy.
+NOT_A_URL = re.compile(r"/(s|min)?$|\S+ \S+/manage\.py ")
 LITERAL_URL = {
     "templates/**/*.html": r"""\b(href|src|action|hx[-_](get|post)|data-[\w-]*url)=["']/""",
     "static/js/**/*.js": r"""(fetch|URL|WebSocket|assign|open)\(["'`]/|(href|action) = ["'`]/""",
@@ -98,25 +98,15 @@ def test_all_urls_start_with_the_base_path(vhost: str, amqp: pika.BlockingConnec
 
 def _check_alert_link(server: DashboardServer, api: requests.Session, vhost: str) -> None:
     """Notifications are written in the jobs process, outside any request."""
-    bodies: list[bytes] = []
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
-            self.send_response(204)
-            self.end_headers()
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as receiver:
-        receiver.timeout = 180
-        channel = {"name": "hook", "kind": "webhook", "settings": {"url": f"http://127.0.0.1:{receiver.server_port}"}}
+    with http_receiver() as receiver:
+        channel = {"name": "hook", "kind": "webhook", "settings": {"url": receiver.url}}
         created = api.post(f"{server.url}/api/v1/alerts/channels", json=channel)
         assert created.headers["Location"].startswith(f"{BASE_PATH}/api/v1/"), created.text
         rule = {"name": "Empty", "measure": "ready", "vhost": vhost, "below": 1, "notify": ["hook"]}
         created = api.post(f"{server.url}/api/v1/alerts/rules", json=rule)
         assert created.ok, created.text
-        receiver.handle_request()
-    assert bodies, server.log
-    assert json.loads(bodies[0])["link"].startswith(f"{server.url}/")
+        wait_until(lambda: receiver.requests, 180, "the alert is delivered", lambda: server.log)
+    assert receiver.requests[0].json["link"].startswith(f"{server.url}/")
 
 
 def _crawl(server: DashboardServer, browser: requests.Session) -> int:
