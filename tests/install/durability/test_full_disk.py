@@ -71,7 +71,7 @@ def fill(place: Path, leave_mib: float) -> Path:
 
 
 @pytest.mark.faults
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_polling_pauses_while_the_disk_is_full(
     make_dashboard: Callable[..., DashboardServer], any_broker: TestBroker, small_disk: Path
 ) -> None:
@@ -85,11 +85,13 @@ def test_polling_pauses_while_the_disk_is_full(
     session = sign_in(server)
     pids = server.child_pids()
 
+    def read_overview() -> str:
+        return session.get(f"{server.url}/", timeout=20).text
+
     # Nearly full: polling stops before the last space is used, and every page says why.
     filler = fill(small_disk, 30)
-    wait_until(
-        lambda: "disk is full" in session.get(f"{server.url}/", timeout=20).text, 60, "the fleet says so", tail_log
-    )
+    wait_until(lambda: "Warren’s disk is full" in read_overview(), 60, "Overview shows the full disk", tail_log)
+    wait_until(lambda: "Data disk is full" in read_overview(), 90, "the system problem opens", tail_log)
     stopped = list_snapshot_times(data_dir, "watched")
     collector = session.get(f"{server.url}/settings/brokers", timeout=20).text
     assert "Disk full" in collector
@@ -115,9 +117,9 @@ def test_polling_pauses_while_the_disk_is_full(
         "it polls again",
         tail_log,
     )
-    wait_until(
-        lambda: "disk is full" not in session.get(f"{server.url}/", timeout=20).text, 30, "the fleet is", tail_log
-    )
+    wait_until(lambda: "Warren’s disk is full" not in read_overview(), 30, "the broker has recovered", tail_log)
+    # The system problem stays listed as Resolving for a minute.
+    wait_until(lambda: "Data disk is full" not in read_overview(), 150, "the system problem is resolved", tail_log)
     assert server.child_pids() == pids
     server.stop()
     _assert_database_intact(data_dir / "warren.sqlite3", stopped)
@@ -140,7 +142,10 @@ def test_full_disk_stores_no_partial_poll(
     filler = fill(small_disk, 0)
     stored = list_snapshot_times(data_dir, "watched")
     wait_until(
-        lambda: "disk is full" in session.get(f"{server.url}/", timeout=20).text, 60, "the fleet says so", tail_log
+        lambda: "Warren’s disk is full" in session.get(f"{server.url}/", timeout=20).text,
+        60,
+        "Overview shows the full disk",
+        tail_log,
     )
     filler.unlink()
     freed_ms = now_ms()
