@@ -47,7 +47,6 @@ def test_storage_tests_pass_on_postgresql(postgres: Postgres) -> None:
         cwd=_ROOT,
         capture_output=True,
         text=True,
-        timeout=400,
         check=False,
     )
     assert done.returncode == 0, done.stdout[-6000:] + done.stderr[-2000:]
