@@ -115,7 +115,8 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
         fall = _find_fall(depths[rows[rows < polls_until_end], column])
         has_backlog = not own.detail.waits and own.detail.type != "stream"
         if fall and has_backlog and not find_consumed(rows[fall[0]], rows[fall[1]])[column]:
-            removal = _judge_fall(snapshot, [_select_queue(frames[row], queue.slot) for row in rows], own, *fall)
+            history = [_select_queue(frames[row], queue.slot) for row in rows]
+            removal = _judge_fall(snapshot, history, own, _find_start(history, queue.slot, fall[0]), fall[1])
         is_unknown = math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))
         is_missing = is_unknown and len(rows) > 0 and frames[rows[-1]].at_ms <= at_ms + _SLACK_MS
         if (is_missing and own.detail.state not in DOWN) or queue.gone_ms is not None:
@@ -140,6 +141,16 @@ def _select_queue(frame: Snapshot, slot: int) -> Snapshot:
     row = int(np.searchsorted(table.slots, slot))
     columns = {name: values[row : row + 1] for name, values in table.columns.items()}
     return Snapshot(frame.at_ms, {Kind.QUEUE: Table(table.slots[row : row + 1], columns)})
+
+
+def _find_start(frames: Sequence[Snapshot], slot: int, first: int) -> int:
+    """Go back from `first` while the depth was already falling without consumers, as when messages expire."""
+    while first:
+        before, after = (frame.table(Kind.QUEUE) for frame in frames[first - 1 : first + 1])
+        if before.value(slot, "consumers") != 0 or before.value(slot, TOTAL) <= after.value(slot, TOTAL):
+            break
+        first -= 1
+    return first
 
 
 def _judge_fall(

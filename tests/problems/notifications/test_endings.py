@@ -72,3 +72,15 @@ def test_recovery_needs_evidence_without_delivery_counters(db, clock, consumers,
         shop.run(1)
     endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
     assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])
+
+
+def test_gradual_loss_is_counted_from_its_start(db, clock):
+    shop = ScriptedBroker(clock, disappearances.DETECTOR)
+    queue = shop.declare("orders", 300)
+    queue.update(consumers=0)
+    shop.run(2)
+    for depth in (280, 0, 0):
+        queue.update(ready=depth)
+        shop.run(1)
+    (ending,) = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)]).values()
+    assert ending.startswith("About 300 messages left the queue without being delivered")

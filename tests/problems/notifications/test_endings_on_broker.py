@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
 from brokers.core.clock import now_ms
@@ -71,8 +69,5 @@ def test_only_destroyed_backlogs_have_an_ending(production_broker, production_vh
         assert find_endings(broker.pk, ends)[ends[0]] == "The queue disappeared with about 300 messages."
         read_definitions(broker.pk)
         endings = find_endings(broker.pk, ends)
-        found = {end.name: endings.get(end, "") for end in ends}
-        # Messages expire one by one, and the count starts at the last poll with 90% of them.
-        found["expired"] = re.sub(r"^About 2[789]\d ", "About 300 ", found["expired"])
-        assert found == EXPECTED, broker.name
+        assert {end.name: endings.get(end, "") for end in ends} == EXPECTED, broker.name
     assert [(broker, name) for broker, name in early if not EXPECTED[name]] == []
