@@ -27,6 +27,8 @@ NEAR_MS = 9_000
 LONGEST_MS = 60_000
 # How long observed changes are kept, and how many are required.
 _WINDOW_MS, _LEAST = 600_000, 3
+# One burst of traffic can change many queues, which report their new depths within this time.
+_BURST_MS = 15_000
 
 
 @dataclass(slots=True)
@@ -61,7 +63,8 @@ class DepthIntervalEstimator:
         shortest = min(span for _, span, _ in self.spans)
         if shortest <= NEAR_MS:
             return BEAT_MS
-        if sum(many for _, _, many in self.spans) < _LEAST:
+        is_one_burst = self.spans[-1][0] - self.spans[0][0] < _BURST_MS
+        if is_one_burst or sum(many for _, _, many in self.spans) < _LEAST:
             return before_ms
         # A change is seen up to one poll late, so individual spans can be too short or too long.
         typical = float(np.median([span for _, span, _ in self.spans]))

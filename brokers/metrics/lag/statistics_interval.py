@@ -10,8 +10,7 @@ from numpy.typing import NDArray
 Floats = NDArray[np.float64]
 
 # Queues report their depth every 5 s by default (see brokers.metrics.lag.depth_interval), and slightly later when busy.
-# The
-# management API always samples its counters every 5 s.
+# The management API always samples its counters every 5 s.
 BEAT_MS = 5_000
 _LATER_MS = 1_000
 # How far the age of management API counters can differ from half an interval, in all but 0.1 to 0.2% of polls (measured

@@ -90,6 +90,14 @@ def test_statistics_interval_is_detected(every_s: float, found: int) -> None:
     assert interval.estimate_interval_ms() == found
 
 
+def test_filling_and_emptying_queues_once_is_not_a_statistics_interval() -> None:
+    interval, slots = DepthIntervalEstimator(), np.arange(4, dtype=np.uint32)
+    polls = [[0, 0, 0, 0], *[[300, 300, 300, 300]] * 10, [0, 0, 0, 300], [0, 0, 0, 0]]
+    for number, depths in enumerate(polls):
+        interval.record_depths(1_000_000 + number * 5_000, slots, np.array(depths, dtype=float))
+    assert interval.estimate_interval_ms() == 5_000
+
+
 def test_statistics_interval_uses_the_default_if_depth_never_changes() -> None:
     interval = DepthIntervalEstimator()
     for place in range(50):
