@@ -168,7 +168,9 @@ def _judge_fall(
     if count is not None and not (count and lacks_counters and consumers.any()):
         return _Removal(count)
     # Without a verdict, a recovery needs other evidence: some deliveries, a new consumer, or a gradual drain.
-    is_sudden = lacks_counters and last == first + 1 and consumers.max() == consumers[0]
+    later = [frame.table(Kind.QUEUE) for frame in frames if frame.at_ms >= frames[last].at_ms + _SLACK_MS]
+    is_stalled = not drop.leaving and any(table.value(drop.slot, "delivered") == drop.delivered for table in later)
+    is_sudden = (lacks_counters or is_stalled) and last == first + 1 and consumers.max() == consumers[0]
     has_delivered = any(table.value(drop.slot, "delivered") > np.nan_to_num(drop.delivered) for table in tables)
     if has_delivered or (consumers.any() and not is_sudden):
         return _Removal()

@@ -84,3 +84,16 @@ def test_gradual_loss_is_counted_from_its_start(db, clock):
         shop.run(1)
     (ending,) = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)]).values()
     assert ending.startswith("About 300 messages left the queue without being delivered")
+
+
+@pytest.mark.parametrize(("delivered", "is_recovery"), [(0, False), (900, True)])
+def test_stalled_consumer_is_no_evidence_of_recovery_with_slow_statistics(db, clock, delivered, is_recovery):
+    shop = ScriptedBroker(clock, disappearances.DETECTOR)
+    shop.totals["statistics_interval"] = 60
+    queue = shop.declare("orders", 900, last_clients=("worker",))
+    queue.update(consumers=1)
+    shop.run(2)
+    queue.update(ready=0, delivered=delivered)
+    shop.run(2)
+    endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
+    assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])
