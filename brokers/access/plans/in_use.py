@@ -52,13 +52,13 @@ def is_permission_revoked(before: Value, after: Value, permission: str, name: st
 def _describe_lost_access(usage: Usage, before: Value, after: Value | None, engine: Engine) -> Iterator[str]:
     if after is None:
         if usage.uses or usage.clients:
-            yield f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and will lose access to it."
+            yield f"{usage.user!r} used vhost {usage.vhost!r} in the last {_DAYS} days and loses access to it."
         return
     for permission in before:
         names = {use.name for use in usage.get_operations_requiring_permission(permission)}
         if lost := sorted(name for name in names if is_permission_revoked(before, after, permission, name, engine)):
             more = f" and {len(lost) - _NAMED:,} more" if len(lost) > _NAMED else ""
             yield (
-                f"{usage.user!r} will lose {permission} access that it used in vhost {usage.vhost!r} in the last "
+                f"{usage.user!r} loses {permission} access that it used in vhost {usage.vhost!r} in the last "
                 f"{_DAYS} days: {', '.join(map(repr, lost[:_NAMED]))}{more}."
             )

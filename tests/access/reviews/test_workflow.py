@@ -136,7 +136,7 @@ def test_review_decision_is_reset_if_permissions_change(shop):
         assert "grants new access" in read_html(ana.decide(shop.worker, "narrow", patterns={"read": wider}))
     ana.decide(shop.worker, "narrow", patterns={"read": "^exports$"})
     plan = ana.post("plan")
-    assert any("will lose read access" in str(warning) for warning in plan.json()["warnings"])
+    assert any("loses read access" in str(warning) for warning in plan.json()["warnings"])
     ana.apply(plan)
     assert ana.entries()[shop.worker]["applied_at"]
     ana.apply(ana.api.call("POST", f"{ana.access}/plans/{plan.json()['id']}/undo"))
