@@ -144,10 +144,15 @@ def _select_queue(frame: Snapshot, slot: int) -> Snapshot:
 
 
 def _find_start(frames: Sequence[Snapshot], slot: int, first: int) -> int:
-    """Go back from `first` while the depth was already falling without consumers, as when messages expire."""
+    """Go back from `first` while the depth was already falling without deliveries, as when messages expire."""
     while first:
         before, after = (frame.table(Kind.QUEUE) for frame in frames[first - 1 : first + 1])
-        if before.value(slot, "consumers") != 0 or before.value(slot, TOTAL) <= after.value(slot, TOTAL):
+        is_undelivered = before.value(slot, "delivered") == after.value(slot, "delivered")
+        if (
+            not is_undelivered
+            or before.value(slot, "consumers") != 0
+            or before.value(slot, TOTAL) <= after.value(slot, TOTAL)
+        ):
             break
         first -= 1
     return first

@@ -97,3 +97,13 @@ def test_stalled_consumer_is_no_evidence_of_recovery_with_slow_statistics(db, cl
     shop.run(2)
     endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
     assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])
+
+
+def test_gets_before_a_purge_are_no_evidence_of_recovery(db, clock):
+    shop = ScriptedBroker(clock, disappearances.DETECTOR)
+    queue = shop.declare("orders", 1000)
+    for depth, delivered in ((1000, 0), (990, 10), (980, 20), (0, 20)):
+        queue.update(ready=depth, delivered=delivered)
+        shop.run(1)
+    (ending,) = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)]).values()
+    assert ending.startswith("About 980 messages left the queue")
