@@ -115,7 +115,7 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                     }
                     assert message.is_resolved or not reported & known[channel], "sent twice"
                     names |= {one.problem: one.name for one in message.objects}
-                    ever_sent[channel] |= {one.problem for one in message.objects}
+                    ever_sent[channel] |= {one.problem for one in message.objects if not message.is_resolved}
                     assert not silenced & {one.name for one in message.objects}
                     if channel == cluster.failing_channel and not message.is_resolved:
                         undelivered[channel] |= {one.problem for one in message.objects}
