@@ -84,16 +84,16 @@ def compute_counter_running_total(
 
     The result is NaN if any node's current value is unknown.
 
-    - `sum_at_base`: the previous total. If it is NaN, the result is the sum of the nodes' current values.
+    - `sum_at_base`: the previous total. If it is NaN, the total restarts at zero, so it can't jump across the gap.
     - `restarted`: the nodes whose counters were reset by a restart.
     - `nodes`: the number of nodes in the cluster.
     """
     values = {part: counts.get(counter, math.nan) for part, counts in now.counts.items()}
     if not values or any(math.isnan(value) for value in values.values()):
         return math.nan
-    if base is None or math.isnan(sum_at_base):
+    if base is None:
         return float(sum(values.values()))
-    if base.source != now.source:
+    if base.source != now.source or math.isnan(sum_at_base):
         return 0.0
     return sum_at_base + sum(
         value

@@ -49,6 +49,11 @@ def test_sum_is_unknown_if_any_counter_is_unknown() -> None:
     assert math.isnan(compute_counter_running_total("published", RawCounters("prometheus", {}), make_parts(a=5), 6))
 
 
+def test_total_does_not_jump_to_the_lifetime_count_after_being_unknown() -> None:
+    for base in (RawCounters("management", {"overview": {}}), make_parts(a=math.nan)):
+        assert compute_counter_running_total("published", make_parts(a=50_000), base, math.nan) == 0
+
+
 def test_switching_the_data_source_restarts_the_total() -> None:
     now = RawCounters("management", {"overview": {"published": 1_000_000.0}})
     assert compute_counter_running_total("published", now, make_parts(a=5), 100) == 0

@@ -88,7 +88,8 @@ def measure_broker_count(frames: Sequence[Snapshot], counter: str, start_ms: int
     if len(known) < 2:
         return np.nan, np.nan
     times_ms = np.array([frame.at_ms for frame in known])
-    steps = np.diff([frame.table(Kind.BROKER).value(0, counter) for frame in known])
+    # A total restarts when its source changes.
+    steps = np.maximum(np.diff([frame.table(Kind.BROKER).value(0, counter) for frame in known]), 0)
     if counter in OUTFLOWS:
         steps -= [count_increase(pair, pair[1].table(Kind.QUEUE).slots, counter).sum() for pair in pairwise(known)]
     is_since = times_ms[1:] > start_ms

@@ -16,16 +16,21 @@ _KEPT_MS: Final = 10 * MINUTE_MS
 _PINNED_MS: Final = 90_000
 # Limits are round numbers, and counts rarely stay on one by chance.
 _ROUND: Final = 50
+_COUNTERS: Final = ("connections_opened", "connections_closed", "channels_closed")
 
 
 def add_totals(history: Sequence[Totals], snapshot: LatestSnapshot, now_ms: int) -> list[Totals]:
     table = snapshot.table(Kind.BROKER)
     gauges = [table.get_value(0, name) for name in ("connections", "channels", "queues")]
-    counters = [
-        float(next(iter(snapshot.get_last_counter_values(Kind.BROKER, name)), math.nan))
-        for name in ("connections_opened", "connections_closed", "channels_closed")
-    ]
-    return [*(one for one in history if 0 < now_ms - one.at_ms < _KEPT_MS), Totals(now_ms, *gauges, *counters)]
+    counters = [float(next(iter(snapshot.get_last_counter_values(Kind.BROKER, name)), math.nan)) for name in _COUNTERS]
+    now = Totals(now_ms, *gauges, *counters)
+    recent = [one for one in history if 0 < now_ms - one.at_ms < _KEPT_MS]
+    return [now] if any(_has_restarted(one, now) for one in recent) else [*recent, now]
+
+
+def _has_restarted(before: Totals, now: Totals) -> bool:
+    """The totals restart when their source changes."""
+    return any(getattr(now, name) < getattr(before, name) for name in _COUNTERS)
 
 
 def are_clients_failing(history: Sequence[Totals], resource: Resource, since_ms: int) -> bool:
