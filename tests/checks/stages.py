@@ -80,7 +80,7 @@ _CONCURRENT = (
         "upgrade",
         "An upgrade from the latest release, and every release's scenarios",
         _pytest(
-            "releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[a53e2333-sqlite]",
+            "releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[75d8a28b-sqlite]",
             "releases/test_scenarios.py",
             workers=0,
         ),
