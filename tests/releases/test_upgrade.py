@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import json
+import zlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -24,7 +26,7 @@ MIGRATED = {
     "letters.0012_remove_group_note_and_count": {"/tables/letters_failuregroup/count"},
     "topology.0005_delete_dismissed_advice": {"/tables/topology_dismissedadvice"},
 }
-# A restore pauses jobs, discards overdue notifications and marks archived messages as possibly sent.
+# A restore pauses jobs, stops collecting, discards overdue notifications and marks archived messages as possibly sent.
 CHANGED_BY_RESTORE = frozenset(
     {
         *(f"/tables/jobs_job/{name}" for name in ("state", "asked", "claim", "claimed_until_ms", "sentence")),
@@ -34,6 +36,7 @@ CHANGED_BY_RESTORE = frozenset(
         ),
         "/tables/alerts_notification/outcome",
         "/tables/alerts_notification/next_try_ms",
+        "/tables/auto_scans_collectedqueue",
         "/tables/letters_inboxletter/note",
         "/tables/letters_inboxletter/doubt",
     }
@@ -158,7 +161,16 @@ def test_old_backup_keeps_newer_encrypted_messages(old, files, engine, expected,
         old.manage("backup", str(backup))
     result = create_target(engine).call("archive_steps:restore_over_newer_messages", str(backup))
     assert result["newer"] == ["newer copy", "newer message", "newer undo"]
-    assert result["restored"] == expected["tables"].get("letters_inboxletter", {}).get("body", [])
+    assert result["restored"] == list_archive_checksums(expected)
+
+
+def list_archive_checksums(expected: dict[str, Any]) -> list[str]:
+    rows = expected["tables"].get("letters_inboxletter", {})
+    if "segment_id" not in rows:
+        return rows.get("body", [])
+    segments = expected["decrypted"]["stored_messages"]
+    messages = (segments[str(pk)][str(slot)] for pk, slot in zip(rows["segment_id"], rows["slot"], strict=True))
+    return [f"crc32:{zlib.crc32(base64.b64decode(message['body'])):08x}" for message in messages]
 
 
 @pytest.mark.parametrize("release", RELEASES)
