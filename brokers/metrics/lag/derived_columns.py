@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
+from django.db import InterfaceError, OperationalError
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
@@ -85,9 +86,9 @@ def add_derived_columns(
             broker_id, snapshot, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
         )
         snapshot = protocol_gaps.discard_incomplete_publish_counters(snapshot, directory)
-    except Exception:
+    except Exception as error:  # noqa: BLE001 - logged
         time_lag_tracker.reset_tracker(broker_id)
-        logger.exception("Broker %s: the consumer lag could not be computed by a fault in Warren", broker_id)
+        _log_failure(broker_id, "the consumer lag", error)
     try:
         columns[consumer_state_tracker.STATE] = consumer_state_tracker.compute_consumer_states(
             broker_id, snapshot, directory, every_ms, _list_collected_queues(facts.last)
@@ -96,16 +97,25 @@ def add_derived_columns(
             broker_id, snapshot.table(Kind.QUEUE).slots
         )
         correct_consumer_states(columns, stopped, consumer_state_tracker.get_work_hints(broker_id))
-    except Exception:
-        logger.exception("Broker %s: consumers' states could not be computed by a fault in Warren", broker_id)
+    except Exception as error:  # noqa: BLE001 - logged
+        _log_failure(broker_id, "consumers' states", error)
     try:
         columns |= compute_failure_columns(snapshot, directory, facts.last)
-    except Exception:
-        logger.exception("Broker %s: failure states could not be computed by a fault in Warren", broker_id)
+    except Exception as error:  # noqa: BLE001 - logged
+        _log_failure(broker_id, "failure states", error)
     _mark_lag_in_loops(columns)
     table = snapshot.table(Kind.QUEUE)
     queues = Table(table.slots, {**table.columns, **columns})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
+
+
+def _log_failure(broker_id: int, subject: str, error: Exception) -> None:
+    # The log suppresses repeats of a template, so the template includes the subject.
+    message = f"Broker {broker_id}: {subject} could not be computed"
+    if isinstance(error, OperationalError | InterfaceError):
+        logger.warning("%s because of a database error: %s", message, error)
+    else:
+        logger.error(message, exc_info=error)
 
 
 def _list_collected_queues(last: Snapshot | None) -> list[int]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 import numpy as np
 import pytest
+from django.db import OperationalError
 
 from brokers.core import by_broker
 from brokers.metrics.lag import consumer_state_tracker, derived_columns
@@ -117,13 +118,12 @@ def test_unsaved_snapshot_does_not_affect_the_consumer_state() -> None:
     np.testing.assert_array_equal([state for _, state in found], kept)
 
 
-def test_tracker_error_leaves_the_state_unknown(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+@pytest.mark.parametrize(("error", "is_internal"), [(ZeroDivisionError, True), (OperationalError, False)])
+def test_tracker_error_leaves_the_state_unknown(monkeypatch, caplog, error, is_internal) -> None:
     broker = make_broker()
 
     def raise_error(*_: object) -> None:
-        raise ZeroDivisionError
+        raise error
 
     monkeypatch.setattr(consumer_state_tracker, "process_poll", raise_error)
     snapshot = derived_columns.add_derived_columns(
@@ -132,3 +132,4 @@ def test_tracker_error_leaves_the_state_unknown(
     assert np.isnan(snapshot.table(Kind.QUEUE).value(0, "consumer_state"))
     assert snapshot.table(Kind.QUEUE).value(0, "ready") >= 0
     assert "consumers' states could not be computed" in caplog.text
+    assert ("Traceback" in caplog.text) == is_internal
