@@ -33,6 +33,7 @@ RELEASED_BREAKS = {
         )
     }
 }
+BEFORE_1_2 = ("ba4dd7e3", "a53e2333")
 # These releases can't count encrypted messages, so they must not remove a broker that has any.
 DELIBERATE_BREAKS = {"letters_archivekey.broker_id: new foreign key blocks deletes from registry_broker"}
 # Their scans expire within a day, so this condition never applies to a row that they write.
@@ -71,7 +72,9 @@ def read_used_tables(release: str, scratch: Path) -> dict[str, Table]:
 def test_migrations_keep_what_the_release_uses(release: str, tmp_path: Path) -> None:
     copy_migrated_database(tmp_path / "today")
     found = set(find_breaking_changes(read_used_tables(release, tmp_path / "old"), read_file(tmp_path / "today")))
-    known = RELEASED_BREAKS.get(release, set()) | DELIBERATE_BREAKS | UNREACHABLE | RELAXED
+    known = RELEASED_BREAKS.get(release, set())
+    if release in BEFORE_1_2:
+        known = known | DELIBERATE_BREAKS | UNREACHABLE | RELAXED
     assert not found - known, "\n".join([f"A running {release} would fail:", *sorted(found - known)])
     assert not known - found, "Remove the repaired entries from RELEASED_BREAKS."
 
