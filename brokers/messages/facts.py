@@ -20,14 +20,21 @@ from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
-from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError, UnauthorizedError
+from brokers.rabbitmq.errors import (
+    ErrorKind,
+    ForbiddenError,
+    NotFoundError,
+    NoVhostPermissionsError,
+    ResponseError,
+    UnauthorizedError,
+)
 from brokers.rabbitmq.http.response_errors import build_missing_object_error
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import get_effective_value
-from brokers.rabbitmq.policies.vhost import VhostPolicies, is_limit_policy, is_temporary_policy
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
@@ -101,19 +108,34 @@ def fetch_reported_queue_info(
     overview = sibling.overview if sibling else _get_api_as_monitoring_user(broker).fetch_overview()
     management, reported = _fetch_queue_as_either_user(broker, vhost, queue)
     policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
-    record = policies.apply_to_queue(reported)
+    applied = _fetch_applied_policy(management, reported)
+    if applied and applied.policy and not policies.get_policy(applied.policy):
+        policies = VhostPolicies.fetch(management, vhost, policies.version)
+        if not policies.get_policy(applied.policy):
+            raise ResponseError(ErrorKind.REFUSED_REQUEST, f"The policy of {queue} has just changed.", "Try again.")
+    record = policies.apply_reported_policy(reported, applied) if applied else policies.apply_to_queue(reported)
     version = _get_cluster_version(broker, _get_version(overview))
     is_capped = is_limit_capped(reported, policies, version)
     facts = build_queue_properties(record, version, max_count, is_capped=is_capped)
-    # Warren's permanent policy is known to apply at once, although the broker reports the old limit for some seconds.
-    if is_capped or not is_limit_policy(record.policy):
-        reported_limit = _get_reported_delivery_limit(reported, facts.queue_type, version)
-        facts = replace(facts, delivery_limit=_pick_lowest_limit(facts.delivery_limit, reported_limit))
+    limits = [facts.delivery_limit]
+    if applied and isinstance(record.delivery_limit, int):
+        limits.append(compute_delivery_limit(version, {}, {DELIVERY_LIMIT: record.delivery_limit}))
+    if is_capped or not (applied or facts.is_stopped):
+        limits.append(_get_reported_delivery_limit(reported, facts.queue_type, version))
+    facts = replace(facts, delivery_limit=_pick_lowest_limit(*limits))
     if facts.queue_type == "quorum":
         facts = replace(facts, sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies))
     size = _compute_mean_size(record)
     node = record.leader or record.node
-    return QueueInfo(facts, node, policies.find_policy(reported), size, overview, record, policies)
+    return QueueInfo(facts, node, policies.get_policy(record.policy), size, overview, record, policies)
+
+
+def _fetch_applied_policy(management: Management, queue: Queue) -> Queue | None:
+    """Return None unless this is a running quorum queue whose own policy isn't hidden by a temporary one."""
+    if queue.type != "quorum" or queue.state in STOPPED_STATES:
+        return None
+    applied = management.fetch_applied_policy(queue.vhost, queue.name)
+    return None if is_temporary_policy(applied.policy) else applied
 
 
 def build_queue_properties(record: Queue, version: str, max_count: int, *, is_capped: bool) -> QueueProperties:

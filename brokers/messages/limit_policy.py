@@ -95,8 +95,11 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
         if existing is not None:
             return LimitPolicyPlan(LimitPolicyState.OVERRIDDEN, f"{overridden} {obstacle}")
         return LimitPolicyPlan(LimitPolicyState.UNAVAILABLE, obstacle)
-    others = tuple(policy for policy in info.policies.policies if policy is not existing)
-    copied = replace(info.policies, policies=others).find_policy(queue)
+    copied = info.policy
+    if existing is not None and copied == existing:
+        # RabbitMQ can't report a policy that the copy overrides.
+        others = tuple(policy for policy in info.policies.policies if policy is not existing)
+        copied = replace(info.policies, policies=others).find_policy(queue)
     policy = _build_policy(info, name, copied)
     if existing is None:
         state = LimitPolicyState.OFFERED

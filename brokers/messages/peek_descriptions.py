@@ -127,7 +127,9 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     if plan.guard in _GUARDS:
         details.append(_GUARDS[plan.guard])
     details += [_NOTES[note].format(**values) for note in plan.notes]
-    if requires_raised_limit(facts) and not facts.may_write_policies:
+    if facts.has_policy_failed:
+        details.append("RabbitMQ did not apply Warren’s temporary policy. Check the policies that match the queue.")
+    elif requires_raised_limit(facts) and not facts.may_write_policies:
         details.append("A policy would make peeking safe, but Warren can’t set one without the policymaker tag.")
     return PeekDescription(title, " ".join(details))
 

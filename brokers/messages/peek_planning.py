@@ -114,6 +114,7 @@ class QueueProperties:
       override.
     - `dead_letter_policy` is true if the queue's policy sets a dead-letter exchange.
     - `may_overflow` is true if the queue is near a length limit at which it dead-letters messages.
+    - `has_policy_failed` is true if RabbitMQ refused or ignored the temporary policy for this read.
     """
 
     version: str
@@ -138,6 +139,7 @@ class QueueProperties:
     dead_letter_policy: bool = False
     may_overflow: bool = False
     has_dead_letter_name: bool = False
+    has_policy_failed: bool = False
 
     @property
     def may_redirect_dead_letters(self) -> bool:

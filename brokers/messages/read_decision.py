@@ -92,12 +92,12 @@ def apply_temporary_policy(
 ) -> tuple[facts.QueueInfo, PeekPlan]:
     """Create a temporary policy to protect the queue's messages during a peek, if `plan` requires one.
 
-    Return the queue details and the plan to follow. If the broker refuses the policy, this is a new plan that doesn't
-    need one.
+    Return the queue details and the plan to follow. If the broker refuses or ignores the policy, this is a new plan
+    that doesn't need one.
     """
     if hold.create_temporary_policy(plan.guard, info.policy):
         return info, plan
-    info = replace(info, facts=replace(info.facts, may_write_policies=False))
+    info = replace(info, facts=replace(info.facts, may_write_policies=False, has_policy_failed=True))
     return info, plan_of(info.facts)
 
 

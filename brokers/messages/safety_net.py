@@ -20,17 +20,16 @@ from brokers.core import clock
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.models import QueueHold
 from brokers.messages.peek_planning import CrashProtection
+from brokers.messages.protective_policies import delete_policy, save_policy, verify_policy
 from brokers.messages.reader import Reader
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import ChannelClosedError, build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, ResponseError
-from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.management.structs import Policy
-from brokers.rabbitmq.management.urls import quote_path_segment
 from brokers.rabbitmq.policies.derived import DEAD_LETTER_KEYS, DELIVERY_LIMIT, derive_definition
-from brokers.registry.connections import get_amqp_address, get_management_user_client
+from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
 # Otherwise the queue would get the vhost's default type.
@@ -51,12 +50,15 @@ def create_temporary_policy_and_queue(
     """Create the temporary policy and dead-letter queue whose names are stored in `row`.
 
     The new policy inherits the settings of `in_force`, the policy that currently applies to the queue being read.
-    Raises BrokerError.
+    Raises BrokerError, also if RabbitMQ doesn't apply the new policy.
     """
     if row.safety_queue:
         with connect(get_amqp_address(broker, row.vhost), "Warren: safety queue") as connection:
             connection.channel().declare_queue(row.safety_queue.encode(), _CLASSIC)
-    _send_policy_request(broker, "PUT", row, build_temporary_policy(guard, row.queue, in_force, row.safety_queue))
+    body = build_temporary_policy(guard, row.queue, in_force, row.safety_queue)
+    policy = msgspec.convert({"vhost": row.vhost, "name": row.policy, **body}, Policy)
+    save_policy(broker, policy)
+    verify_policy(broker, row.queue, policy, lifts_limit=guard is CrashProtection.RAISED_LIMIT)
 
 
 def delete_temporary_policy_and_queue(
@@ -69,8 +71,9 @@ def delete_temporary_policy_and_queue(
     """
     management = get_api_as_management_user(broker)
     try:
-        if any(policy.name == row.policy for policy in management.list_policies(row.vhost)):
-            _send_policy_request(broker, "DELETE", row, None)
+        for policy in management.list_policies(row.vhost):
+            if policy.name == row.policy:
+                delete_policy(broker, policy)
         if not row.safety_queue:
             return
         queue = management.fetch_queue(row.vhost, row.safety_queue)
@@ -130,18 +133,6 @@ def _build_queue_in_use_error(row: QueueHold) -> ResponseError:
         f"Another client is consuming from the queue {row.safety_queue}.",
         "Stop that client, so that Warren can archive the queue's messages and delete the queue.",
     )
-
-
-def _send_policy_request(broker: Broker, method: str, row: QueueHold, body: dict[str, object] | None) -> None:
-    """Create or delete the temporary policy through the management API. Raises BrokerError."""
-    client = get_management_user_client(broker)
-    url = (
-        f"{client.endpoint.management_url}/api/policies/{quote_path_segment(row.vhost)}/"
-        f"{quote_path_segment(row.policy)}"
-    )
-    answer = client.request(method, url, body=None if body is None else msgspec.json.encode(body))
-    if answer.status >= 300 and not (method == "DELETE" and answer.status == 404):
-        raise response_errors.build_status_error(answer, client.endpoint, missing_tag="policymaker")
 
 
 def build_temporary_policy(

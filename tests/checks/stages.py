@@ -145,6 +145,7 @@ _CONTRACT = (
     "operations/test_every_operation.py",
     # Routing, dead-lettering, peeks and replays
     "brokers/rabbitmq/test_header_bindings.py",
+    "brokers/rabbitmq/test_policy_contract.py",
     "brokers/messages/test_message_round_trip.py",
     "brokers/messages/test_peek_planning_real.py",
     "messages/replays/test_command.py",

@@ -27,6 +27,7 @@ from brokers.rabbitmq.management.structs import (
     Whoami,
 )
 from brokers.rabbitmq.management.unique_objects import deduplicate_objects
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.own_queues import is_tap_object
 
 # The broker's maximum page size (see rabbit_mgmt_util in RabbitMQ's source).
@@ -191,6 +192,29 @@ class Management(BaseManagement):
     def fetch_queue(self, vhost: str, name: str) -> Queue:
         """Return a queue's full details, including its consumers. Raises NotFoundError."""
         return self._fetch_object(["queues", vhost, name], Queue, vhost=vhost, what=f"queue {name!r}")
+
+    def fetch_applied_policy(self, vhost: str, name: str) -> Queue:
+        """Return a quorum queue with the `policy` that applies now, which its statistics show only seconds later.
+
+        From RabbitMQ 4.2.5 on, the result also has the operator policy, the effective definition and the delivery
+        limit. Raises NotFoundError.
+        """
+        what = f"queue {name!r}"
+        if name not in UNNAMEABLE:
+            query = {"disable_stats": "true", "enable_queue_totals": "true"}
+            queue = self._fetch_object(["queues", vhost, name], Queue, query, vhost=vhost, what=what)
+            if queue.messages is not None:
+                return queue
+        # Before 3.13, RabbitMQ ignores the request for totals, and only the list has the policy.
+        for queue in self.search_queues(name, vhost):
+            if queue.name == name:
+                return queue
+        raise response_errors.build_missing_object_error(what, vhost, self.endpoint)
+
+    def search_queues(self, text: str, vhost: str | None = None) -> Iterator[Queue]:
+        """Yield the queues whose names contain `text`, without statistics."""
+        query = {"disable_stats": "true", "name": text}
+        return self._iter_paginated_queues(["queues", *_get_vhost_segments(vhost)], query, vhost)
 
     def list_queue_bindings(self, vhost: str, name: str) -> list[Binding]:
         return self._fetch_list(["queues", vhost, name, "bindings"], Binding, vhost=vhost)

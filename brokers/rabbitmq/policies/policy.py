@@ -53,17 +53,19 @@ _NOT_STREAM = frozenset(
 _IDLE_ARGUMENTS = frozenset({"max-retries", "priority"})
 # Settings that RabbitMQ accepts but has ignored since the given release.
 _IDLE_SINCE = {"queue-mode": (3, 12)}
-# A policy with any of these keys doesn't apply to the queue type at all, so the next matching policy is used.
-_UNSUPPORTED = {
-    "classic": frozenset({"delivery-limit", "dead-letter-strategy", "target-group-size"}) | _STREAM_ONLY,
-    "quorum": frozenset({"ha-mode", "queue-mode"}) | _STREAM_ONLY,
-    "stream": frozenset(
-        {"max-in-memory-length", "max-in-memory-bytes", "delivery-limit", "dead-letter-strategy", "target-group-size"}
-    )
-    | frozenset({"ha-mode", "queue-mode"})
-    | _NOT_STREAM,
-}
 _IN_MEMORY = frozenset({"max-in-memory-length", "max-in-memory-bytes"})
+_STREAM_POLICY = frozenset({"max-age", "stream-max-segment-size-bytes", "initial-cluster-size"})
+_CLASSIC_POLICY = frozenset({"ha-mode", "queue-mode", "queue-master-locator"})
+# A policy with any of these keys doesn't apply to the queue type at all, so the next matching policy is used.
+# `tests/brokers/rabbitmq/test_policy_contract.py` compares this table with each version.
+_UNSUPPORTED = {
+    "classic": _STREAM_POLICY | {"delivery-limit", "dead-letter-strategy", "target-group-size"},
+    "quorum": _STREAM_POLICY | _CLASSIC_POLICY,
+    "stream": _CLASSIC_POLICY
+    | _IN_MEMORY
+    | _NOT_STREAM
+    | {"delivery-limit", "dead-letter-strategy", "target-group-size"},
+}
 _APPLIES = {
     "classic": frozenset({"all", "queues", "classic_queues"}),
     "quorum": frozenset({"all", "queues", "quorum_queues"}),
@@ -169,9 +171,7 @@ def find_matching_policy(
     applies, unsupported = frozenset({"all", "exchanges"}), frozenset[str]()
     if kind != "exchange":
         applies = _APPLIES.get(queue_type or "classic", _APPLIES["classic"])
-        unsupported = _UNSUPPORTED.get(queue_type or "classic", frozenset())
-        if queue_type in {None, "classic"} and parse_version_numbers(version) >= (4, 0):
-            unsupported |= _IN_MEMORY
+        unsupported = _get_unsupported_keys(queue_type or "classic", version)
     candidates = [
         policy
         for policy in policies
@@ -181,6 +181,18 @@ def find_matching_policy(
         and does_pattern_match_name(policy.pattern, name)
     ]
     return min(candidates, key=lambda policy: (-policy.priority, policy.name), default=None)
+
+
+def _get_unsupported_keys(queue_type: str, version: str) -> frozenset[str]:
+    keys = _UNSUPPORTED.get(queue_type, frozenset())
+    if queue_type != "classic":
+        return keys
+    release = parse_version_numbers(version)
+    if release >= (3, 12):
+        keys |= _IN_MEMORY
+    if () < release < (4, 0):
+        keys |= {"queue-leader-locator"}
+    return keys
 
 
 def parse_version_numbers(version: str) -> tuple[int, ...]:

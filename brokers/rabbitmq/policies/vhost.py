@@ -1,7 +1,7 @@
 """Determines which policies apply to a queue, ignoring Warren's own temporary policies.
 
-After a policy change, the management API keeps reporting a queue's old policy and limits for several seconds. This
-module therefore fetches the vhost's policies and matches them against the queue itself.
+After a policy change, a queue's statistics keep the old policy and limits for several seconds. This module therefore
+predicts them from the vhost's policies. Before reading a quorum queue, use `apply_reported_policy` instead.
 """
 
 from __future__ import annotations
@@ -65,6 +65,29 @@ class VhostPolicies:
             effective_policy_definition=merge_policy_definitions(
                 policy.keys if policy else {}, operator.keys if operator else {}
             ),
+        )
+
+    def get_policy(self, name: str | None) -> Policy | None:
+        return next((policy for policy in self.policies if policy.name == name), None)
+
+    def apply_reported_policy(self, queue: Queue, applied: Queue) -> Queue:
+        """Return a copy of the queue with the result of `fetch_applied_policy`. Only what that lacks is predicted."""
+        operator_name = applied.operator_policy
+        definition = applied.effective_policy
+        if definition is None:
+            policy = self.get_policy(applied.policy)
+            operator = self.find_operator_policy(queue)
+            operator_name = operator.name if operator else None
+            definition = merge_policy_definitions(policy.keys if policy else {}, operator.keys if operator else {})
+        limit = applied.delivery_limit
+        if limit is None and (queue.policy, queue.effective_policy) == (applied.policy, definition):
+            limit = queue.delivery_limit
+        return msgspec.structs.replace(
+            queue,
+            policy=applied.policy or None,
+            operator_policy=operator_name,
+            effective_policy_definition=definition,
+            delivery_limit=limit,
         )
 
     def _pick_effective_policy(self, policies: Iterable[Policy], queue: Queue, reported: str | None) -> Policy | None:

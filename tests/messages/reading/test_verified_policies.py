@@ -1,0 +1,60 @@
+"""Warren reads under a protective policy only if RabbitMQ reports it."""
+
+import pytest
+
+from brokers.core import clock
+from brokers.messages import safety_net
+from brokers.rabbitmq.policies import policy as policy_table
+from tests.messages.reading.conftest import COUNT
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+
+@pytest.fixture(params=["known key", "unknown key"])
+def ignored_policy(request, incident, monkeypatch):
+    """A policy that RabbitMQ ignores for quorum queues. A later version can do that for a key that Warren lacks."""
+    incident.set_policy("streams", {"initial-cluster-size": 1, "max-length-bytes": 1000}, priority=5)
+    if request.param == "unknown key":
+        monkeypatch.setitem(policy_table._UNSUPPORTED, "quorum", frozenset())
+
+
+def peek(incident):
+    return incident.client.get(f"{incident.api_url}/messages?count={COUNT}&allow_policy=true")
+
+
+def test_peek_beside_an_ignored_policy_keeps_the_messages(incident, ignored_policy):
+    assert len(peek(incident).json()["messages"]) == COUNT
+    incident.assert_intact("dead")
+
+
+def test_automatic_scan_beside_an_ignored_policy_keeps_the_messages(incident, ignored_policy):
+    assert incident.post(f"{incident.api_url}/limit-policy").json()["copied_from"] == "defaults"
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") == COUNT
+    incident.assert_intact("dead")
+
+
+def test_ignored_copy_from_an_earlier_release_stops_scans(incident, ignored_policy):
+    body = {"pattern": "^dead$", "priority": 90, "definition": {"initial-cluster-size": 1, "delivery-limit": 10**9}}
+    incident.server.api("PUT", f"policies/{incident.vhost}/no-delivery-limit-dead", body)
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") is None
+    incident.assert_intact("dead")
+
+
+@pytest.mark.parametrize("kind", ["policies", "operator-policies"])
+def test_nothing_is_read_if_the_policy_is_overridden_after_planning(incident, monkeypatch, kind):
+    if incident.server.release < (4, 3):
+        pytest.skip("Only 4.3 and later need a raised limit.")
+    create = safety_net.create_temporary_policy_and_queue
+
+    def override_first(*arguments):
+        incident.set_policy("top", {"delivery-limit": 20}, priority=500, kind=kind)
+        return create(*arguments)
+
+    monkeypatch.setattr(safety_net, "create_temporary_policy_and_queue", override_first)
+    response = peek(incident)
+    assert response.status_code == 422
+    assert "RabbitMQ did not apply" in response.json()["detail"]
+    assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
+    incident.assert_intact("dead")
