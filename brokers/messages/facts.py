@@ -18,7 +18,6 @@ from brokers.messages.peek_planning import (
 )
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.errors import (
     ErrorKind,
@@ -35,6 +34,7 @@ from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject

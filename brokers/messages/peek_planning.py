@@ -15,9 +15,9 @@ from enum import StrEnum
 from typing import Any, Final
 
 from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import get_effective_value, merge_policy_definitions
+from brokers.rabbitmq.versions import parse_major_minor_version
 
 # The longest that a message is held. RabbitMQ's own acknowledgment timeout is 30 minutes.
 HELD_AT_MOST_S: Final = 60

@@ -15,8 +15,8 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers, find_message_origin
+from brokers.rabbitmq.versions import parse_major_minor_version
 
 _MIB: Final = 1 << 20
 _OFFSET: Final = b"x-stream-offset"

@@ -15,10 +15,10 @@ from brokers.messages.facts import QueueInfo
 from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management.structs import Queue
 from brokers.rabbitmq.policies.policy import get_effective_value
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.models import Broker
 
 # The length limits and their units.

@@ -22,8 +22,8 @@ from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit
 from brokers.messages.prefetch import PrefetchPlanner
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
+from brokers.rabbitmq.versions import parse_major_minor_version
 
 MAX_CHANNELS = 8
 # The time that an ack may take for each held message on its channel. Measured: a tenth of this.

@@ -20,7 +20,7 @@ from brokers.messages.read_decision import ReadDecision, decide_read
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.models import Broker
 
 # The properties of a message that was dead-lettered once.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -14,6 +13,7 @@ from brokers.rabbitmq.identity import NOBODY, Identity, can_be_same_cluster
 from brokers.rabbitmq.management.structs import Node, Overview
 from brokers.rabbitmq.node_addresses import get_management_urls, get_prometheus_urls
 from brokers.rabbitmq.prometheus.client import build_other_broker_error
+from brokers.rabbitmq.versions import parse_major_minor_version, parse_version_numbers
 
 OLDEST, NEWEST = (3, 10), (4, 3)
 ENTER_NODE_URLS = "If the nodes are reachable at other URLs, enter each node's Prometheus URL in the broker settings."
@@ -80,8 +80,9 @@ def _has_prometheus_label_escaping(version: str) -> bool:
 
     Escaping was added in 3.11.28 and 3.12.11.
     """
-    match = re.match(r"(\d{1,4})\.(\d{1,4})(?:\.(\d{1,4}))?", version)
-    numbers = tuple(int(part or 9999) for part in match.groups()) if match else ()
+    numbers = parse_version_numbers(version)
+    if len(numbers) == 2:
+        return numbers >= (3, 11)
     return (3, 11, 28) <= numbers < (3, 12) or numbers >= (3, 12, 11)
 
 
@@ -165,12 +166,6 @@ def choose_prometheus_urls(
 
 
 @lru_cache(maxsize=256)
-def parse_major_minor_version(version: str) -> tuple[int, ...]:
-    """Return the major and minor version, such as (4, 3) for "4.3.0-rc.1", or () if it can't be parsed."""
-    match = re.match(r"(\d{1,4})\.(\d{1,4})", version)
-    return (int(match[1]), int(match[2])) if match else ()
-
-
 def _get_product_and_version(overview: Overview) -> tuple[str, str]:
     if overview.lavinmq_version:
         return "LavinMQ", overview.lavinmq_version

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 from brokers.rabbitmq.endpoint import Endpoint, bracket_ipv6
 from brokers.rabbitmq.hosting import AMAZON_MQ, CLOUDAMQP, detect_hosting_provider
 from brokers.rabbitmq.management.structs import Listener, Overview
-from brokers.rabbitmq.policies.policy import parse_version_numbers
 from brokers.rabbitmq.prometheus.hosted_metrics import AMAZON_SINCE, list_amazon_urls, list_cloudamqp_urls
+from brokers.rabbitmq.versions import parse_version_numbers
 
 # The description of the management API in a node's list of web contexts.
 _MANAGEMENT = "RabbitMQ Management"

@@ -16,6 +16,7 @@ from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.policies import policy
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.routing.simulation import Router
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import Entry, ReadCache
@@ -74,7 +75,7 @@ class Topology:
     @property
     def major_minor_version(self) -> tuple[int, ...]:
         """The broker's major and minor version, or () if unknown."""
-        return tuple(int(part) for part in self.version.split(".")[:2] if part.isdigit())
+        return parse_major_minor_version(self.version)
 
     def get_dead_letter_queues(self, overrides: Mapping[str, bool]) -> set[str]:
         """Return the names of the vhost's dead-letter queues.

@@ -11,9 +11,10 @@ from typing import Any, Final
 from brokers.access.plans.edits import EXPRESSIONS, Edit, EditError
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.rabbitmq.errors import quote_name
-from brokers.rabbitmq.permissions.expression import LONGEST, match_expression, parse_version
+from brokers.rabbitmq.permissions.expression import LONGEST, match_expression
 from brokers.rabbitmq.permissions.findings import suggest_valid_expression
 from brokers.rabbitmq.permissions.model import AccessIndex
+from brokers.rabbitmq.versions import parse_version_or_newest
 
 EVERYTHING: Final[Value] = {"configure": ".*", "write": ".*", "read": ".*"}
 _PROTECTED: Final = "protected"
@@ -91,7 +92,7 @@ class _EditApplier:
         RabbitMQ 4.2 and later refuse to change protected users through the HTTP API.
         """
         key = self.require_existing_user()
-        if _PROTECTED in self.goal.records[key]["tags"] and parse_version(self.access.rabbitmq) >= (4, 2):
+        if _PROTECTED in self.goal.records[key]["tags"] and parse_version_or_newest(self.access.rabbitmq) >= (4, 2):
             raise self.build_error(
                 f"{quote_name(self.user)} has the protected tag and can't be changed over HTTP. "
                 "Use rabbitmqctl, or contact your hosting provider.",
@@ -169,7 +170,7 @@ class _EditApplier:
         for vhost in self.resolve_vhosts():
             if (
                 exchange
-                and parse_version(self.access.rabbitmq) >= (4, 3, 2)
+                and parse_version_or_newest(self.access.rabbitmq) >= (4, 3, 2)
                 and self.access.get_exchange(vhost, exchange) is None
             ):
                 raise self.build_error(f"Vhost {quote_name(vhost)} has no exchange {quote_name(exchange)}.", "exchange")

@@ -10,13 +10,13 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Overview
 from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
 from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker

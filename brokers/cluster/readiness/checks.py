@@ -13,10 +13,10 @@ from brokers.cluster.readiness.changes import Change, UpgradeEffect
 from brokers.cluster.readiness.inventory import Connection, Inventory
 from brokers.cluster.readiness.releases import Release
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.libraries import celery
 from brokers.rabbitmq.management.structs import Node, Policy, Queue
 from brokers.rabbitmq.policies.policy import find_matching_policy, get_effective_value, merge_policy_definitions
+from brokers.rabbitmq.versions import parse_major_minor_version
 
 _MIN_FRAME: Final = 8192
 _MAX_WILDCARDS: Final = 2

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.connections.clients import format_protocol
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.http import response_errors
@@ -17,7 +16,7 @@ from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list
 from brokers.rabbitmq.management.structs import ApiStruct, Binding, Consumer, Exchange, FeatureFlag, Node, Policy, Queue
-from brokers.rabbitmq.permissions.expression import parse_version
+from brokers.rabbitmq.versions import parse_major_minor_version, parse_version_or_newest
 
 S = TypeVar("S", bound=ApiStruct)
 
@@ -119,7 +118,7 @@ def read_inventory(api: Management, management: Management) -> Inventory:
     )
 
     versions = [inventory.version, *(node.version for node in inventory.nodes)]
-    inventory.version = min(filter(parse_major_minor_version, versions), key=parse_version, default="")
+    inventory.version = min(filter(parse_major_minor_version, versions), key=parse_version_or_newest, default="")
     if api.whoami().tag_set.isdisjoint({"monitoring", "administrator"}):
         inventory.gaps.append(
             UncheckedItem("Other users' clients", "The monitoring user doesn't have the monitoring tag.")

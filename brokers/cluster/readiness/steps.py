@@ -8,7 +8,7 @@ from typing import Final
 from brokers.cluster.readiness.inventory import Inventory
 from brokers.cluster.readiness.releases import Release, Series, find_upgrade_path, format_release
 from brokers.rabbitmq.permissions.decision import PASSIVE_DECLARE_CHECKED_SINCE
-from brokers.rabbitmq.permissions.expression import parse_version
+from brokers.rabbitmq.versions import parse_version_or_newest
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +137,7 @@ def list_manual_checks(inventory: Inventory, target: Series) -> list[ManualCheck
     return [
         check
         for check in _MANUAL_CHECKS
-        if parse_version(inventory.version) < check.since
+        if parse_version_or_newest(inventory.version) < check.since
         and check.since[:2] <= target.release
         and not (check.plugins and plugins and plugins.isdisjoint(check.plugins))
     ]

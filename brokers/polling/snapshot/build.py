@@ -43,7 +43,7 @@ from brokers.polling.snapshot.slot_positions import sum_by_object_id
 from brokers.polling.snapshot.taps import flag_tap_queues, subtract_tap_consumers
 from brokers.polling.snapshot.unavailable import UnavailableQueues, find_unavailable_queues
 from brokers.polling.snapshot.vhosts import build_vhost_table
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.slots import UNDEFINED
 
 # Larger values are not plausible.

@@ -13,7 +13,8 @@ from typing import Any
 import msgspec
 
 from brokers.rabbitmq.dead_letters.routes import DeadLetterRouter, DeadLetterSettings, Reason, Step
-from brokers.rabbitmq.policies.policy import get_effective_value, parse_version_numbers
+from brokers.rabbitmq.policies.policy import get_effective_value
+from brokers.rabbitmq.versions import parse_version_numbers
 
 
 class Code(StrEnum):

@@ -34,7 +34,7 @@ from brokers.rabbitmq.definitions.settings import (
     normalize_queue_type,
 )
 from brokers.rabbitmq.errors import quote_name
-from brokers.rabbitmq.policies.policy import parse_version_numbers
+from brokers.rabbitmq.versions import parse_version_numbers
 
 _RESERVED: Final = "amq."
 # Cluster-specific global parameters. Exports include them up to 3.12.

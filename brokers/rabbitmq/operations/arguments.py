@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
-from brokers.rabbitmq.policies.policy import parse_version_numbers
+from brokers.rabbitmq.versions import parse_version_numbers
 
 CLASSIC, QUORUM, STREAM = "classic", "quorum", "stream"
 TYPES: Final = {

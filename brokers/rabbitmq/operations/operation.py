@@ -10,7 +10,7 @@ from string import Formatter
 from typing import Any, Final
 from urllib.parse import quote
 
-from brokers.rabbitmq.policies.policy import parse_version_numbers
+from brokers.rabbitmq.versions import parse_version_numbers
 
 # An operation's values by field name, and the broker's JSON for one object.
 Values = Mapping[str, Any]

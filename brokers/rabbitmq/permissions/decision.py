@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final
 
-from brokers.rabbitmq.permissions.expression import match_expression, parse_version
+from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.question import Question
+from brokers.rabbitmq.versions import parse_version_or_newest
 
 CONFIGURE, WRITE, READ = "configure", "write", "read"
 PASSIVE_DECLARE_CHECKED_SINCE: Final = (4, 2, 6)
@@ -92,7 +93,7 @@ def list_passive_declare_permissions(rabbitmq: str) -> tuple[str, ...]:
 
     The result is empty if the version doesn't check passive declares. An unknown version counts as the latest.
     """
-    version = parse_version(rabbitmq)
+    version = parse_version_or_newest(rabbitmq)
     if version < PASSIVE_DECLARE_CHECKED_SINCE:
         return ()
     return (CONFIGURE,) if version in {(4, 2, 6), (4, 3, 0)} else (CONFIGURE, WRITE, READ)
@@ -232,7 +233,7 @@ def _get_required_topic_permission(access: AccessIndex, question: Question) -> t
     match question.operation:
         case "basic.publish":
             more = []
-            if parse_version(access.rabbitmq) >= (4,):
+            if parse_version_or_newest(access.rabbitmq) >= (4,):
                 for name in ("CC", "BCC"):
                     copies = question.headers.get(name) or []
                     more += [str(key) for key in (copies if isinstance(copies, list) else [copies])]
@@ -245,7 +246,7 @@ def _get_required_topic_permission(access: AccessIndex, question: Question) -> t
 
 
 def _does_version_escape_topic_variables(rabbitmq: str) -> bool:
-    return parse_version(rabbitmq) >= (4, 2, 4)
+    return parse_version_or_newest(rabbitmq) >= (4, 2, 4)
 
 
 def _escape_regex(text: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
@@ -10,6 +9,7 @@ from typing import Final
 import pcre2
 
 from brokers.rabbitmq.permissions.pcre_translation import BadExpressionError, UndecidableError, translate_to_pcre2
+from brokers.rabbitmq.versions import parse_version_or_newest
 
 # The step limit for matching, about 50 ms. Brokers stop after 10,000,000 steps, or 50,000 since 4.2.8 and 4.3.2.
 STEPS: Final = 500_000
@@ -17,7 +17,6 @@ _FEW_STEPS: Final = 50_000
 LONGEST: Final = 1_024
 # Common expressions that match every name. Others may do so too, but that can't be checked cheaply.
 EVERY_NAME: Final = frozenset({".*", "^.*$", "^.*", ".*$", ".+", "^.+$", "^.+", ".+$", ".", "^", "$"})
-_VERSION: Final = re.compile(r"(\d{1,9})(?:\.(\d{1,9}))?(?:\.(\d{1,9}))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,18 +52,9 @@ def get_regex_engine(rabbitmq: str, erlang: str) -> Engine:
 
     If a version is unknown, the latest version is assumed.
     """
-    version = parse_version(rabbitmq)
+    version = parse_version_or_newest(rabbitmq)
     bounded = version >= (4, 3, 2) or (4, 2, 8) <= version < (4, 3)
-    return Engine(old=parse_version(erlang) < (28,), bounded=bounded)
-
-
-def parse_version(text: str) -> tuple[int, ...]:
-    """Parse a version such as "4.3.6" into (4, 3, 6).
-
-    Return (99,) for invalid text, so that it compares as newer than any real version.
-    """
-    match = _VERSION.match(text)
-    return tuple(int(part) for part in match.groups() if part is not None) if match else (99,)
+    return Engine(old=parse_version_or_newest(erlang) < (28,), bounded=bounded)
 
 
 def match_expression(expression: str, name: str, engine: Engine) -> Match:

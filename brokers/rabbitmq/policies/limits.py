@@ -17,9 +17,9 @@ from brokers.rabbitmq.policies.policy import (
     find_matching_policy,
     get_effective_value,
     merge_policy_definitions,
-    parse_version_numbers,
 )
 from brokers.rabbitmq.policies.vhost import is_limit_policy
+from brokers.rabbitmq.versions import parse_version_numbers
 
 # This key isn't numeric, but disabling it acts like a limit of 0, because the queue drops its pending dead letters.
 AT_LEAST_ONCE: Final = "dead-letter-strategy"

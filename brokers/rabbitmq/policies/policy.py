@@ -15,6 +15,7 @@ import pcre2
 import re2
 
 from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.versions import parse_version_numbers
 
 # The step limit for a backtracking pattern, about 5 ms.
 _STEPS = 50_000
@@ -193,11 +194,6 @@ def _get_unsupported_keys(queue_type: str, version: str) -> frozenset[str]:
     if () < release < (4, 0):
         keys |= {"queue-leader-locator"}
     return keys
-
-
-def parse_version_numbers(version: str) -> tuple[int, ...]:
-    """Parse a version such as "4.3.6" into (4, 3, 6), or return () if it is unknown."""
-    return tuple(int(part) for part in version.split(".")[:3] if part.isdigit())
 
 
 def does_pattern_match_name(pattern: str, name: str) -> bool:

@@ -13,7 +13,6 @@ from typing import Any
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy
 from brokers.rabbitmq.own_queues import is_replay_exchange
-from brokers.rabbitmq.policies.policy import parse_version_numbers
 from brokers.rabbitmq.routing.header_bindings import does_binding_match_headers, headers_to_api_json
 from brokers.rabbitmq.routing.keys import (
     ANY_KEY,
@@ -23,6 +22,7 @@ from brokers.rabbitmq.routing.keys import (
     build_literal_routing_key,
     parse_topic_binding_key,
 )
+from brokers.rabbitmq.versions import parse_version_numbers
 
 DEFAULT_EXCHANGE = ""
 # The default exchange's name in permissions and the management API. Messages can't be published to this name.

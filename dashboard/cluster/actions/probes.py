@@ -11,7 +11,7 @@ from brokers.cluster.probe.models import ProbePlan, ProbeRound
 from brokers.cluster.probe.services import ProbeSettings
 from brokers.polling.fetching.capability_cache import decode_capabilities
 from brokers.polling.models import PollState
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role

@@ -22,7 +22,7 @@ from brokers.metrics.series.collected import include_collected
 from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import STOCKS, Kind
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.details import QueueDetail
 from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.registry.slots import KnownObject

@@ -12,10 +12,10 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.csrf import csrf_exempt
 
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.operations.calls import OutcomeUnknownError
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, get_request_actor

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from dashboard.common.metrics.cell_builders import explain_missing_data
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms

@@ -5,11 +5,12 @@ from __future__ import annotations
 import hypothesis
 import hypothesis.strategies as st
 
-from brokers.rabbitmq.capabilities import choose_prometheus_urls, detect_capabilities, parse_major_minor_version
+from brokers.rabbitmq.capabilities import choose_prometheus_urls, detect_capabilities
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management.structs import Application, Listener, Node, Overview
+from brokers.rabbitmq.versions import parse_major_minor_version
 from tests.support.cases import all_cases
 
 REFUSED = UnreachableError(ErrorKind.REFUSED, "Nobody listens there.", "Look.")
@@ -25,7 +26,16 @@ def addresses(entered: str, *listeners: Listener) -> dict[str, tuple[str, ...]]:
 
 @all_cases(
     ("version", "release"),
-    [("4.3.6", (4, 3)), ("3.10.8", (3, 10)), ("4.3.0-rc.1", (4, 3)), ("4.1", (4, 1)), ("", ()), ("four", ())],
+    [
+        ("4.3.6", (4, 3)),
+        ("3.10.8", (3, 10)),
+        ("4.3.0-rc.1", (4, 3)),
+        ("4.1", (4, 1)),
+        ("", ()),
+        ("four", ()),
+        ("4.3.6+tanzu.1", (4, 3)),
+        ("tanzu+rabbitmq.v3.13.12.dev", (3, 13)),
+    ],
 )
 def test_parses_version_strings(version: str, release: tuple[int, ...]) -> None:
     assert parse_major_minor_version(version) == release

@@ -14,6 +14,7 @@ from brokers.polling.stored_capabilities import load_capabilities
 from brokers.problems.detection.detector import Result
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.timeline.models import Baseline
@@ -46,7 +47,7 @@ def report_failed_request(result: Result) -> Iterator[None]:
 def load_release(broker: Broker) -> tuple[int, ...]:
     """Return the broker's major and minor version, or () if unknown."""
     capabilities = load_capabilities(broker)
-    return tuple(int(part) for part in capabilities.version.split(".")[:2] if part.isdigit()) if capabilities else ()
+    return parse_major_minor_version(capabilities.version) if capabilities else ()
 
 
 def load_definitions(broker: Broker) -> State:

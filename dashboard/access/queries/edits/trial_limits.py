@@ -17,7 +17,7 @@ from brokers.core import clock
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
 from brokers.rabbitmq.libraries.generated_names import vary_generated_name
-from brokers.rabbitmq.permissions.expression import parse_version
+from brokers.rabbitmq.versions import parse_version_or_newest
 
 
 class TrialLimit(NamedTuple):
@@ -51,7 +51,7 @@ _OF_USERS: Final = {
 def list_trial_limits(trial: Trial, results: TrialResults) -> list[TrialLimit]:
     limits = [*_iter_source_gaps(trial), *_iter_user_gaps(trial, results), *_iter_plan_gaps(trial, results)]
     limits += _iter_unconfirmed_needs(trial, results)
-    if parse_version(trial.rabbitmq) < (3, 12):
+    if parse_version_or_newest(trial.rabbitmq) < (3, 12):
         limits.append(TrialLimit("rebinding", "Redeclares of existing bindings. RabbitMQ reports them from 3.12 on."))
     return [*limits, *(TrialLimit(code, text, is_gap=False) for code, text in _ALWAYS.items())]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.cluster.readiness.releases import is_out_of_support
 from brokers.core.text import formats
 from brokers.findings.health.nodes import NodeHealth, detect_leader_imbalance, get_severity_for_resource_usage
-from brokers.rabbitmq.capabilities import parse_major_minor_version
+from brokers.rabbitmq.versions import parse_major_minor_version
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells
