@@ -115,6 +115,13 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
         return PeekDescription(title, detail)
     if plan.method is PeekMethod.OFFSET:
         return PeekDescription("Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.")
+    if plan.may_archive_all or (needs_policy_consent(facts) and Note.UNTESTED_VERSION in plan.notes):
+        return PeekDescription(
+            f"Peeking moves messages that would exceed the delivery limit of {facts.delivery_limit} to the archive.",
+            f"Warren has not been tested with {values['broker']}, so it assumes that a peek counts as a delivery. "
+            f"Reading {queue} requires a temporary policy that raises the limit. Dead letters can arrive over the "
+            "limit, so every message that is read may leave the queue. You can replay them from the archive.",
+        )
     if needs_policy_consent(facts):
         return PeekDescription(
             f"Reading {queue} requires a temporary policy.",
@@ -138,7 +145,7 @@ def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
     """Describe how an action affects the messages that it reads but doesn't remove. Return "" if it costs nothing."""
     if plan.returns_left is None:
         return ""
-    if plan.method is PeekMethod.ARCHIVE:
+    if plan.method is PeekMethod.ARCHIVE or plan.may_archive_all:
         have = "may have" if facts.highest_count is None or facts.may_be_stale(facts.highest_count) else "have"
         return (
             f"The other messages in this queue {have} no redeliveries left. If Warren reads such a message during "

@@ -208,6 +208,11 @@ class PeekPlan:
     refusal: Refusal | None = None
     notes: tuple[Note, ...] = ()
 
+    @property
+    def may_archive_all(self) -> bool:
+        """Whether requeuing may count under the raised limit, so that messages over the restored one are archived."""
+        return self.guard is CrashProtection.RAISED_LIMIT and self.changes.delivery_count > 0
+
 
 def build_peek_plan(facts: QueueProperties) -> PeekPlan:
     """Decide how to peek at a queue, and predict the side effects."""
@@ -330,7 +335,7 @@ def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, 
         )
     if guard is CrashProtection.ONE_AT_A_TIME and messages > ONE_BY_ONE_AT_MOST:
         messages, notes = ONE_BY_ONE_AT_MOST, (*notes, Note.FEWER)
-    if guard not in (CrashProtection.NONE, CrashProtection.RAISED_LIMIT):
+    if guard is not CrashProtection.NONE and (nack_counts or guard is not CrashProtection.RAISED_LIMIT):
         notes = (*notes, Note.AT_LIMIT_ARCHIVED)
     is_exact = facts.highest_count is not None or not nack_counts
     return PeekPlan(PeekMethod.RETURN, messages, give_back, guard, changes, returns_left, is_exact, notes=notes)
@@ -369,7 +374,9 @@ def _choose_crash_protection(facts: QueueProperties, limit: int, *, archiving: b
         return CrashProtection.NONE
     if not rules.carries_count and not archiving:
         return CrashProtection.HEAD_FIRST
-    if facts.may_write_policies and facts.may_raise_limit and not facts.limit_fixed and rules.is_nack_free:
+    is_newer = rules.carries_count and bool(parse_major_minor_version(facts.version))
+    can_raise = facts.may_write_policies and facts.may_raise_limit and not facts.limit_fixed
+    if can_raise and (rules.is_nack_free or (is_newer and archiving)):
         return CrashProtection.RAISED_LIMIT
     if facts.may_write_policies and facts.may_redirect_dead_letters:
         return CrashProtection.SAFETY_QUEUE

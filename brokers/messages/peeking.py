@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from brokers.core import clock
 from brokers.messages import archive_storage, facts, queue_lock
+from brokers.messages.archive.space import require_archive_space
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.memory_budget import PEEK_SHARE, REORDERED, MemoryLimit
 from brokers.messages.peek_planning import (
@@ -113,6 +114,8 @@ def _peek_locked_queue(
     """
     if plan.method in {PeekMethod.REFUSE, PeekMethod.ARCHIVE}:
         raise PeekRefusedError(plan, info.facts, queue)
+    if plan.may_archive_all:
+        require_archive_space()
     with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection:
         info = refresh_queue_counts(connection, queue, info)
         ready, consumers = info.facts.ready, info.facts.consumers
@@ -311,7 +314,7 @@ class _PeekRun:
 
     def _can_requeue(self, times: int | None) -> bool:
         facts = self.info.facts
-        if self.guard is CrashProtection.RAISED_LIMIT:
+        if self.guard is CrashProtection.RAISED_LIMIT and not self.report.plan.may_archive_all:
             return True
         # Never hold a message that a crash would push over its delivery limit.
         by = RequeueMethod.CLOSE if self.guard is CrashProtection.ONE_AT_A_TIME else self.report.plan.give_back

@@ -16,7 +16,7 @@ from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
+from brokers.messages.peek_planning import Note, PeekMethod, needs_policy_consent
 from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.changes import ChangeCounter
@@ -76,10 +76,10 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     if refusal:
         raise ReplayError(refusal)
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
-    if plan.method is not PeekMethod.RETURN:
+    if plan.method is not PeekMethod.RETURN or plan.may_archive_all:
         why = f"No messages were read. {describe_peek(plan, facts, spec.queue).title}"
         report = forecast_replay_without_reading(spec, where, total, why)
-        return replace(report, needs_policy=needs_policy_consent(facts))
+        return replace(report, needs_policy=needs_policy_consent(facts) and Note.UNTESTED_VERSION not in plan.notes)
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST

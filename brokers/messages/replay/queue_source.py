@@ -286,9 +286,9 @@ class QueueSource:
             return True
         times = archive_storage.read_delivery_count(message)
         by = RequeueMethod.CLOSE if guard is CrashProtection.ONE_AT_A_TIME else self.plan.give_back
-        if guard in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE} or can_requeue_safely(
-            facts.version, facts.queue_type, facts.delivery_limit, times, by
-        ):
+        has_policy = guard in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE}
+        is_protected = has_policy and not self.plan.may_archive_all
+        if is_protected or can_requeue_safely(facts.version, facts.queue_type, facts.delivery_limit, times, by):
             self._highest_count = max(self._highest_count, times or 0)
             return True
         return False

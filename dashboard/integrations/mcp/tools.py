@@ -219,7 +219,7 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500, *, 
         facts, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit, allow_policy=allow_policy)
         if needs_policy_consent(facts):
             raise ToolCallError(f"Reading {queue} requires a temporary policy. Repeat the call with allow_policy=true.")
-        if plan.method is PeekMethod.ARCHIVE:
+        if plan.method is PeekMethod.ARCHIVE or plan.may_archive_all:
             raise ToolCallError(
                 f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
                 f"Ask the user to move them to the archive on {link}"

@@ -18,7 +18,9 @@ from brokers.core import clock
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
+from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import CrashProtection
+from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages
@@ -27,6 +29,7 @@ from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, fi
 from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.values import ValueCounts
 from brokers.messages.scans.variants import count_variants
+from brokers.polling.stored_capabilities import load_capabilities
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
@@ -91,12 +94,26 @@ def start_scan(
         raise Http404("This queue has no archived messages.")
     if not query.archived and find_queue(get_api_rights(request), broker_id, place, queue, clock.now_ms()) is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
-    if not body.allow_policy and not query.archived:
-        _, plan = choose_peek_method(get_api_actor(request), broker, place, queue, body.count)
-        if plan.guard is CrashProtection.RAISED_LIMIT:
-            raise ProblemError(422, f"Scanning {queue} requires a temporary policy. {ALLOW_POLICY_HINT}")
+    if not query.archived:
+        _require_policy_consent(request, broker, place, queue, body)
     acting.start_scan(get_api_actor(request), broker, place, queue, body.count, is_archive=query.archived)
     return Status(202, _serialize_scan_status(request, broker, place, queue, query))
+
+
+def _require_policy_consent(
+    request: HttpRequest, broker: Broker, vhost: str, queue: str, body: shapes.StartScan
+) -> None:
+    """Refuse a scan that needs a policy that isn't allowed. The default doesn't allow one that can empty the queue."""
+    capabilities = load_capabilities(broker)
+    is_tested = capabilities is None or get_requeue_rules(capabilities.version).is_measured
+    if body.allow_policy and (is_tested or "allow_policy" in body.model_fields_set):
+        return
+    facts, plan = choose_peek_method(get_api_actor(request), broker, vhost, queue, body.count)
+    if plan.may_archive_all:
+        wording = describe_peek(plan, facts, queue)
+        raise ProblemError(422, f"{wording.title} {wording.detail} {ALLOW_POLICY_HINT}")
+    if plan.guard is CrashProtection.RAISED_LIMIT and not body.allow_policy:
+        raise ProblemError(422, f"Scanning {queue} requires a temporary policy. {ALLOW_POLICY_HINT}")
 
 
 @router.get(f"{_QUEUE}/scan", operation_id="get_scan", response=shapes.QueueScan, summary="Get a queue's scan")

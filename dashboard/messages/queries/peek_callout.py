@@ -144,6 +144,8 @@ def parse_message_count(text: str, otherwise: int = 0) -> int:
 
 
 def _get_notice_severity(plan: PeekPlan) -> str:
+    if plan.may_archive_all:
+        return "warning"
     return {PeekMethod.ARCHIVE: "critical", PeekMethod.REFUSE: "warning", PeekMethod.OFFSET: "ok"}.get(
         plan.method, "notice"
     )

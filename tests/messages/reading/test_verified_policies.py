@@ -3,9 +3,14 @@
 import pytest
 
 from brokers.core import clock
-from brokers.messages import safety_net
+from brokers.messages import requeue_rules, safety_net
+from brokers.messages.models import ArchivedMessage
+from brokers.messages.replay.dry_run import dry_run_replay
+from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.policies import policy as policy_table
+from tests.messages.auto_scans.site import build_body
 from tests.messages.reading.conftest import COUNT
+from tests.support.messages.archive import read_body
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
@@ -58,3 +63,25 @@ def test_nothing_is_read_if_the_policy_is_overridden_after_planning(incident, mo
     assert "RabbitMQ did not apply" in response.json()["detail"]
     assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
     incident.assert_intact("dead")
+
+
+def test_peek_on_an_untested_version_archives_only_after_saying_so(incident, monkeypatch):
+    if incident.server.release < (4, 3):
+        pytest.skip("Only the newest version can stand in for a newer one.")
+    monkeypatch.delitem(requeue_rules._MEASURED, incident.server.release[:2])
+    incident.publish("dead", 5)
+    incident.wait_until_ready("dead")
+    warning = "to the archive"
+    assert warning in incident.client.get(f"{incident.api_url}/messages").json()["detail"]
+    assert warning in incident.post(f"{incident.api_url}/scan").json()["detail"]
+    assert warning in incident.client.get(f"{incident.api_url}/scan/plan").text
+    spec = Spec(vhost=incident.vhost, queue="dead", token="t", allow_policy=True)
+    assert dry_run_replay(incident.broker, spec).examined == 0
+    assert not ArchivedMessage.objects.exists()
+
+    response = incident.client.get(f"{incident.api_url}/messages?count=100&allow_policy=true")
+    assert len(response.json()["messages"]) == COUNT + 5
+    assert [read_body(row) for row in ArchivedMessage.objects.order_by("pk")] == list(map(build_body, range(COUNT)))
+    incident.published["dead"] = 5
+    incident.wait_until_ready("dead")
+    assert set(incident.fetch_policies()) == {"defaults"}
