@@ -204,6 +204,16 @@ TASKS = (
         brokers="brokers.messages.auto_scans.due_check.list_collecting_broker_ids",
     ),
     PeriodicTask(
+        name="brokers.messages.tasks.sync_policies",
+        label="Policy copy updates",
+        run="dashboard.messages.actions.policy_sync.sync_limit_policies",
+        interval_s=15,
+        limit_s=300,
+        brokers="brokers.jobs.periodic.status.list_broker_ids",
+        threads=4,
+        queue=QUEUE,
+    ),
+    PeriodicTask(
         name="brokers.probe.tasks.probe_due",
         label="Scheduled flow probe",
         run="brokers.cluster.probe.services.run_scheduled_probe",

@@ -18,6 +18,7 @@ ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
 FAILURE_PREFIX = "failure."
 SCANS_STOPPED = "scans_stopped"
 COLLECTING_STOPPED = "collecting_stopped"
+POLICY_COPY = "policy_copy"
 ACCESS_REFUSED = "permissions.refused_after_change"
 LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"
@@ -67,7 +68,9 @@ class ProblemIdentity(NamedTuple):
     def is_queue_condition(self) -> bool:
         """Whether the problem is about a queue itself, rather than about how Warren follows it."""
         return (
-            self.kind == "queue" and not self.is_failure_group and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED}
+            self.kind == "queue"
+            and not self.is_failure_group
+            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, POLICY_COPY}
         )
 
 

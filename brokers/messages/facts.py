@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -39,6 +39,8 @@ from brokers.registry.connections import get_http_clients, get_management_user_c
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.topology.reading import fetch_topology
+
+T = TypeVar("T")
 
 _WRITERS = frozenset({"policymaker", "administrator"})
 
@@ -106,7 +108,7 @@ def fetch_reported_queue_info(
     `sibling` is a queue in the same vhost that was just fetched. Reusing its policies saves three requests.
     """
     overview = sibling.overview if sibling else _get_api_as_monitoring_user(broker).fetch_overview()
-    management, reported = _fetch_queue_as_either_user(broker, vhost, queue)
+    management, reported = fetch_as_either_user(broker, lambda api: _fetch_queue(api, vhost, queue))
     policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
     applied = _fetch_applied_policy(management, reported)
     if applied and applied.policy and not policies.get_policy(applied.policy):
@@ -177,7 +179,7 @@ def is_limit_capped(queue: Queue, policies: VhostPolicies, version: str) -> bool
 
 def fetch_queue_record(broker: Broker, vhost: str, queue: str) -> Queue:
     """Return a queue as the management API reports it, without fetching policies. Raises BrokerError."""
-    return _fetch_queue_as_either_user(broker, vhost, queue)[1]
+    return fetch_as_either_user(broker, lambda api: _fetch_queue(api, vhost, queue))[1]
 
 
 def get_queue_amqp_address(broker: Broker, vhost: str, info: QueueInfo) -> Address:
@@ -223,14 +225,14 @@ def _get_api_as_monitoring_user(broker: Broker) -> Management:
     return Management(get_management_user_client(broker).endpoint, client=get_http_clients(broker).patient)
 
 
-def _fetch_queue_as_either_user(broker: Broker, vhost: str, name: str) -> tuple[Management, Queue]:
-    """Return the API client that may read a queue, and the queue. The monitoring user is tried first."""
+def fetch_as_either_user(broker: Broker, fetch: Callable[[Management], T]) -> tuple[Management, T]:
+    """Return the API client that may make a request, and the result. The monitoring user is tried first."""
     management = _get_api_as_monitoring_user(broker)
     try:
-        return management, _fetch_queue(management, vhost, name)
+        return management, fetch(management)
     except (ForbiddenError, NoVhostPermissionsError, UnauthorizedError):
         management = get_api_as_management_user(broker)
-        return management, _fetch_queue(management, vhost, name)
+        return management, fetch(management)
 
 
 def _fetch_queue(management: Management, vhost: str, name: str) -> Queue:

@@ -1,12 +1,10 @@
 """Plans the permanent policy that removes the delivery limit of one dead-letter queue.
 
-Warren never deletes this policy by itself. Delivery counts keep rising under it, so once the limit is back, the next
-requeue can destroy the messages.
+Delivery counts keep rising under this policy, so once the limit is back, the next requeue can destroy the messages.
 """
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
 import shlex
@@ -14,18 +12,20 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
+import msgspec
+
 from brokers.messages import facts
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import get_read_progress
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.copies import build_limit_policy_name, list_changed_keys, predict_sources
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.vhost import LIMIT_POLICY_PREFIX
 from brokers.registry.models import Broker
 
 # High enough that a later catch-all policy doesn't bring the limit back, and below Warren's temporary policies.
 _PRIORITY: Final = 90
-_MAX_NAME_BYTES: Final = 255
 _HAS_CONSUMERS: Final = "The queue has consumers, which could retry a failing message forever without a delivery limit."
 _IS_BEING_READ: Final = "Warren is reading the queue, so it can’t check for other consumers. Try again afterward."
 
@@ -63,11 +63,12 @@ class LimitPolicyPlan:
 
     @property
     def command(self) -> str:
-        policy = self.policy
-        if policy is None:
-            return ""
-        options = [f"--vhost={policy.vhost}", f"--priority={policy.priority}", f"--apply-to={policy.apply_to}"]
-        return shlex.join(["rabbitmqctl", "set_policy", *options, policy.name, policy.pattern, json.dumps(policy.keys)])
+        return _format_command(self.policy) if self.policy else ""
+
+    @property
+    def alternative(self) -> str:
+        copy = self.policy or self.current
+        return _format_own_policy_command(copy, self.copied) if copy else ""
 
 
 def fetch_limit_policy_plan(broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
@@ -87,7 +88,7 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
     queue = info.record
     limit = info.facts.delivery_limit
     name = build_limit_policy_name(queue.name)
-    existing = next((policy for policy in info.policies.policies if policy.name == name), None)
+    existing = info.policies.get_policy(name)
     if limit is None and (existing is None or existing != info.policy):
         return LimitPolicyPlan(LimitPolicyState.NOT_NEEDED, f"{queue.name} has no delivery limit.")
     overridden = f"The policy {name} no longer removes the delivery limit, so a requeue can destroy the messages."
@@ -97,9 +98,8 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
         return LimitPolicyPlan(LimitPolicyState.UNAVAILABLE, obstacle)
     copied = info.policy
     if existing is not None and copied == existing:
-        # RabbitMQ can't report a policy that the copy overrides.
-        others = tuple(policy for policy in info.policies.policies if policy is not existing)
-        copied = replace(info.policies, policies=others).find_policy(queue)
+        below = [policy for policy in info.policies.policies if policy.priority <= existing.priority]
+        copied = next(iter(predict_sources(below, existing)), None)
     policy = _build_policy(info, name, copied)
     if existing is None:
         state = LimitPolicyState.OFFERED
@@ -107,21 +107,33 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
     elif limit is not None:
         state = LimitPolicyState.OVERRIDDEN
         detail = overridden
-    elif changed := _list_changed_keys(existing, policy):
+    elif list_changed_keys(existing, copied):
         state = LimitPolicyState.OUTDATED
-        source = f"differs from {copied.name}, which it overrides" if copied else "has settings of a former policy"
-        detail = f"The policy {name} {source}: {', '.join(changed)}."
+        detail = describe_outdated_copy(existing, copied)
     else:
         detail = f"The policy {name} removes the delivery limit of {queue.name}."
         return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, copied=copied, current=existing)
     return LimitPolicyPlan(state, detail, policy, copied, info.policy)
 
 
-def build_limit_policy_name(queue: str) -> str:
-    name = f"{LIMIT_POLICY_PREFIX}{queue}"
-    if len(name.encode()) > _MAX_NAME_BYTES or not name.isprintable() or name != name.strip():
-        return f"{LIMIT_POLICY_PREFIX}{hashlib.sha256(queue.encode()).hexdigest()[:16]}"
-    return name
+def describe_outdated_copy(copy: Policy, source: Policy | None) -> str:
+    difference = f"differs from {source.name}, which it overrides" if source else "has settings of a former policy"
+    return f"The policy {copy.name} {difference}: {', '.join(list_changed_keys(copy, source))}."
+
+
+def _format_own_policy_command(copy: Policy, source: Policy | None) -> str:
+    """Return the command for a policy that an operator can manage instead of Warren's copy.
+
+    Adding the key to the source would also remove the limit of the work queues that it matches, and make RabbitMQ
+    ignore it for classic queues. So this policy, too, matches only the one queue.
+    """
+    name = f"unlimited-{copy.name.removeprefix(LIMIT_POLICY_PREFIX)}"
+    return _format_command(msgspec.structs.replace(copy, name=name, priority=source.priority + 1 if source else 1))
+
+
+def _format_command(policy: Policy) -> str:
+    options = [f"--vhost={policy.vhost}", f"--priority={policy.priority}", f"--apply-to={policy.apply_to}"]
+    return shlex.join(["rabbitmqctl", "set_policy", *options, policy.name, policy.pattern, json.dumps(policy.keys)])
 
 
 def _build_policy(info: facts.QueueInfo, name: str, copied: Policy | None) -> Policy:
@@ -135,11 +147,6 @@ def _build_policy(info: facts.QueueInfo, name: str, copied: Policy | None) -> Po
         priority=max(_PRIORITY, copied.priority + 1) if copied else _PRIORITY,
         definition={**(copied.keys if copied else {}), DELIVERY_LIMIT: limit},
     )
-
-
-def _list_changed_keys(existing: Policy, wanted: Policy) -> list[str]:
-    names = {*existing.keys, *wanted.keys} - {DELIVERY_LIMIT}
-    return sorted(name for name in names if existing.keys.get(name) != wanted.keys.get(name))
 
 
 def _find_obstacle(info: facts.QueueInfo) -> str:

@@ -41,6 +41,16 @@ def delete_policy(broker: Broker, policy: Policy) -> None:
     _send_request(broker, "DELETE", policy, None)
 
 
+def replace_policy(broker: Broker, queue: str, old: Policy, new: Policy) -> None:
+    """Update the policy that applies to a queue. If RabbitMQ ignores the update, restore the policy and raise."""
+    save_policy(broker, new)
+    try:
+        verify_policy(broker, queue, new, lifts_limit=False)
+    except PolicyIgnoredError:
+        save_policy(broker, old)
+        raise
+
+
 def verify_policy(broker: Broker, queue: str, policy: Policy, *, lifts_limit: bool = True) -> None:
     """Raise PolicyIgnoredError unless RabbitMQ reports the policy for the queue, and no remaining delivery limit."""
     management = get_api_as_management_user(broker)

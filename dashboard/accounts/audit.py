@@ -15,7 +15,7 @@ import getpass
 import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
@@ -30,6 +30,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.replay.state import load_state
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit_changes import diff_fields
@@ -221,6 +222,12 @@ def act(
         raise
     if not running.is_handed_over_to_background_job():
         _record_outcome(entry.pk, ActionOutcome.DONE, running.detail)
+
+
+def audit_policy_copy(verb: str, broker: Broker, policy: Policy) -> AbstractContextManager[AuditedAction]:
+    """Record a change that Warren makes by itself to one of its own policies."""
+    actor = Actor(_EVERYTHING, ActionSource.START, "Warren")
+    return act(actor, f"policy_copy.{verb}", needs=None, broker=broker, vhost=policy.vhost, subject=policy.name)
 
 
 def record_refusal(

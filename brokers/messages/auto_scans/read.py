@@ -120,6 +120,8 @@ class _Read:
         # A replay that resumes relies on the redelivered flags, which a scan would set.
         if Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE).exists():
             raise _UnsafeError(safety.REPLAYING)
+        if obstacle := safety.find_obstacle_in_policy_copy(broker.pk, vhost, queue):
+            raise _UnsafeError(obstacle)
         with queue_lock.lock_idle_queue(broker, vhost, queue, give_way.LEASE_MS) as hold:
             info = facts.fetch_reported_queue_info(broker, vhost, queue, budget.MAX_MESSAGES)
             opted_in = any(

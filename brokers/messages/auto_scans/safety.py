@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from brokers.messages.auto_scans import budget
 from brokers.messages.facts import QueueInfo
 from brokers.messages.limit_policy import plan_limit_policy
+from brokers.messages.models import CopyProblem, PolicyCopy
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import build_peek_plan
 from brokers.messages.read_decision import ReadDecision
@@ -102,6 +103,12 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
     )
     obstacle = next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
     return obstacle or _find_obstacle_in_decision(info, needs_opt_in=needs_opt_in)
+
+
+def find_obstacle_in_policy_copy(broker_id: int, vhost: str, queue: str) -> Obstacle | None:
+    if PolicyCopy.objects.filter(broker=broker_id, vhost=vhost, queue=queue, problem=CopyProblem.NOT_APPLIED).exists():
+        return Obstacle("RabbitMQ did not apply an update of Warren’s policy.", "Review the update under Problems.")
+    return None
 
 
 def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obstacle | None:

@@ -16,6 +16,7 @@ from brokers.messages.models.archive import (
 from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, GroupEvent, GroupState, ScanBaseline
 from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup
 from brokers.messages.models.locks import MemoryReservation, QueueHold, TapSlot
+from brokers.messages.models.policy_copies import CopyProblem, PolicyCopy
 # isort: on
 
 __all__ = [
@@ -28,12 +29,14 @@ __all__ = [
     "ArchiveSettings",
     "ArchivedMessage",
     "Compaction",
+    "CopyProblem",
     "FailureGroup",
     "GroupEvent",
     "GroupState",
     "LedgerBatch",
     "MemoryReservation",
     "Place",
+    "PolicyCopy",
     "QueueHold",
     "RepeatFailure",
     "ReplayEdit",

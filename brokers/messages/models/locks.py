@@ -29,6 +29,10 @@ class QueueHold(models.Model):
     safety_queue = models.CharField(max_length=255, blank=True, default="")
     # The error from the last failed attempt to remove them.
     guard_problem = models.TextField(blank=True, default="")
+    # The number of messages that this attempt left in the safety queue.
+    stranded = models.PositiveIntegerField(default=0, db_default=0)
+    # How many reads in a row have lost their connection while they may have held messages. Each cost a delivery.
+    interruptions = models.PositiveIntegerField(default=0, db_default=0)
     # The number of messages at the head that a peek has requeued. A quorum queue delivers those first, in requeue
     # order, so reading only some of them would reorder them.
     returned = models.PositiveIntegerField(default=0)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
 from typing import Any, Final
 
 from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.policies.copies import is_own_policy
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import (
     does_pattern_match_name,
@@ -18,7 +19,6 @@ from brokers.rabbitmq.policies.policy import (
     get_effective_value,
     merge_policy_definitions,
 )
-from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.rabbitmq.versions import parse_version_numbers
 
 # This key isn't numeric, but disabling it acts like a limit of 0, because the queue drops its pending dead letters.
@@ -58,6 +58,30 @@ class PolicyEdit:
 
 def find_limits_lowered_by_edits(
     vhost: str,
+    queues: Collection[Mapping[str, Any]],
+    policies: Mapping[PolicyKey, Policy],
+    edits: Sequence[PolicyEdit],
+    version: str,
+) -> dict[str, dict[str, float]]:
+    """Return the limits that policy edits would lower on each queue, directly or once Warren's copies follow them."""
+    lowered = _find_lowered_limits(vhost, queues, policies, edits, version)
+    originals = {key: policy for key, policy in policies.items() if not _is_own(policy)}
+    if len(originals) == len(policies):
+        return lowered
+    followed = [edit for edit in edits if edit.policy is None or not _is_own(edit.policy)]
+    for name, limits in _find_lowered_limits(vhost, queues, originals, followed, version).items():
+        direct = lowered.setdefault(name, {})
+        for key, value in limits.items():
+            direct[key] = min(value, direct.get(key, math.inf))
+    return lowered
+
+
+def _is_own(policy: Policy) -> bool:
+    return is_own_policy(policy.name, policy.pattern)
+
+
+def _find_lowered_limits(
+    vhost: str,
     queues: Iterable[Mapping[str, Any]],
     policies: Mapping[PolicyKey, Policy],
     edits: Sequence[PolicyEdit],
@@ -92,7 +116,7 @@ def find_limits_lowered_by_edits(
             candidates[name][key] = policies[key]
     before = {name: _compute_possible_limits(by_name[name], candidates[name], version) for name in touched}
     # A lower delivery limit drops nothing by itself. It counts only if Warren's reads have relied on having none.
-    unlimited = {name for name in touched if any(is_limit_policy(policy.name) for policy in candidates[name].values())}
+    unlimited = {name for name in touched if any(map(_is_own, candidates[name].values()))}
     tightened: dict[str, dict[str, float]] = defaultdict(dict)
     for edit, names in zip(edits, new_matches, strict=True):
         for name in sorted(names | holders.get(edit.key, set())):

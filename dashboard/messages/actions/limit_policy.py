@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from brokers.core import clock
 from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
-from brokers.messages.limit_policy import LimitPolicyPlan, build_limit_policy_name, fetch_limit_policy_plan
+from brokers.messages.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.messages.models import PolicyCopy
+from brokers.messages.protective_policies import PolicyIgnoredError, delete_policy, save_policy, verify_policy
+from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.rabbitmq.policies.copies import build_limit_policy_name, get_copied_settings
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.audit import ActionRefusedError, Actor, audit_policy_copy
 from dashboard.accounts.guards import require_vhost_access
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent
 from dashboard.common.failures import convert_broker_errors
@@ -45,8 +50,33 @@ def apply_limit_policy(
             f"Warren’s management user lacks the policymaker tag. Run this instead: {plan.command}"
         )
     result = operations.run(actor, broker, SET_POLICY, plan.values, consent)
-    # A queue that the limit blocked is due again.
+    with convert_broker_errors(actor.rights, broker):
+        _verify_or_revert(broker, queue, plan.policy, plan.current)
     place = {"broker": broker, "vhost": vhost, "queue": queue}
+    is_followed = any(rule.matches(vhost, queue) for rule in broker.auto_scan_rules.all())
+    state = {
+        "source": plan.copied.name if plan.copied else "",
+        "settings": get_copied_settings(plan.policy),
+        # This leaves the user time to add a rule for an empty queue.
+        "removable_ms": 0 if is_followed else clock.now_ms() + clock.HOUR_MS,
+        "problem": "",
+    }
+    PolicyCopy.objects.update_or_create(state, **place)
+    # A queue that the limit blocked is due again.
     AutoScanQueue.objects.filter(**place).update(fingerprint="", has_qualified=False, reason="", remedy="")
     CollectedQueue.objects.filter(**place).update(attempted_ms=0)
     return result
+
+
+def _verify_or_revert(broker: Broker, queue: str, saved: Policy, previous: Policy | None) -> None:
+    try:
+        verify_policy(broker, queue, saved)
+    except PolicyIgnoredError as error:
+        replaced = previous if previous and previous.name == saved.name else None
+        with audit_policy_copy("update" if replaced else "remove", broker, saved) as done:
+            if replaced:
+                save_policy(broker, replaced)
+            else:
+                delete_policy(broker, saved)
+            done.detail = f"{error.detail} Warren reverted the change."
+        raise ActionRefusedError(f"{done.detail} {error.remedy}") from error

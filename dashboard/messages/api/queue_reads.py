@@ -53,6 +53,7 @@ class LimitPolicy(Schema):
     copied_from: str | None = Field(description="The policy whose other settings are kept.")
     can_apply: bool = Field(description="Whether there is a policy to save, and Warren has the policymaker tag.")
     command: str = Field(description="A `rabbitmqctl` command that saves the same policy.")
+    alternative: str = Field(description="A `rabbitmqctl` command for a policy that you can manage instead.")
     preview: PreviewOut | None = Field(None, description="After a dry run, the messages that saving would drop.")
     entry: int | None = Field(None, description="After saving, the audit log entry, which can be undone.")
 
@@ -91,8 +92,9 @@ def get_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str
 def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str, body: Confirmable) -> dict[str, Any]:
     """Create or update the policy, unless the queue needs no change. Requires the administrator role.
 
-    Warren never deletes this policy. If you do, the next requeue can destroy the queue's messages. The response is 409
-    if a policy can't remove the limit, or if an unconfirmed update would drop messages.
+    Warren keeps this policy in line with the one that it copies, and removes it once the queue is gone, or is empty and
+    not followed. If you delete it earlier, the next requeue can destroy the queue's messages. The response is 409 if a
+    policy can't remove the limit, or if an unconfirmed update would drop messages.
     """
     actor = get_api_actor(request)
     broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
@@ -117,4 +119,5 @@ def _serialize_plan(plan: LimitPolicyPlan) -> dict[str, Any]:
         "copied_from": plan.copied.name if plan.copied else None,
         "can_apply": plan.can_apply,
         "command": plan.command,
+        "alternative": plan.alternative,
     }

@@ -13,7 +13,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.limit_policy import LimitPolicyPlan
+from brokers.messages.limit_policy import LimitPolicyPlan, LimitPolicyState
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
@@ -27,6 +27,7 @@ from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions.limit_policy import SET_POLICY, apply_limit_policy, preview_limit_policy
 from dashboard.messages.queries.selected import is_archive_requested, read_param
 from dashboard.messages.views.scans import get_queue_or_404
+from dashboard.operations.actions.operations import preview_operation
 from dashboard.operations.views.operations import flash_operation_result
 
 
@@ -69,6 +70,11 @@ def limit_policy_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {"back_url": back_url, "error": refusal} | _build_context(request, broker, queue)
     if not can_run_operation(actor.rights, SET_POLICY, broker_id, queue.vhost):
         context["missing"] = describe_missing_role(actor.rights, Role.ADMINISTRATOR, broker, queue.vhost)
+    elif (plan := context.get("plan")) and plan.can_apply and plan.state is LimitPolicyState.OUTDATED:
+        try:
+            context["preview"] = preview_operation(actor, broker, SET_POLICY, plan.values, patient=False)
+        except ActionRefusedError as error:
+            context["error"] = str(error)
     status = HTTPStatus.UNPROCESSABLE_ENTITY if refusal else HTTPStatus.OK
     return render(request, "messages/limit_policy.html", context, status=status)
 

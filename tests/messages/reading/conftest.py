@@ -8,11 +8,13 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
+from brokers.problems.detection.registry import get_detectors
 from dashboard.accounts.models import Role
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.production_profile import LENGTH_LIMIT
+from tests.support.warren.detectors import run_detector
 from tests.support.warren.pages import signed_in
 
 COUNT = 40
@@ -50,6 +52,9 @@ class Incident(Site):
 
     def fetch_policies(self) -> dict[str, dict]:
         return {policy["name"]: policy for policy in self.server.api("GET", f"policies/{self.vhost}")}
+
+    def list_problems(self) -> list:
+        return run_detector(get_detectors()["own_objects"], self.broker).findings
 
     def build_url(self, page: str) -> str:
         return f"/brokers/{self.broker.pk}/{page}?{urlencode({'vhost': self.vhost, 'name': 'dead'})}"

@@ -59,7 +59,7 @@ def test_later_policy_changes_are_reported_and_copied(incident):
     policies = fetch_policies(rights, incident.broker, *list_broker_states(rights, clock.now_ms()), incident.vhost)
     edited = Policy(vhost=incident.vhost, name="defaults", pattern=".*", apply_to="all", definition={"max-length": 5})
     unaffected = preview_policy_effects(policies, edited, operator=False)[-1]
-    assert (unaffected.names, "will keep a copy" in unaffected.title) == ("dead", True)
+    assert (unaffected.names, "through Warren’s copy" in unaffected.title) == ("dead", True)
 
     incident.set_policy("defaults", {"max-length": 5})
     assert "differs from defaults, which it overrides: max-length, overflow" in open_notice(incident).text

@@ -8,7 +8,7 @@ import msgspec
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, space
-from brokers.messages.auto_scans.safety import POLICY_REMEDY, Obstacle
+from brokers.messages.auto_scans.safety import POLICY_REMEDY, Obstacle, find_obstacle_in_policy_copy
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.limit_policy import plan_limit_policy
@@ -79,7 +79,7 @@ def find_obstacle_in_records(broker: Broker, vhost: str, queue: str) -> Obstacle
         return REPLAYING
     if find_leftover_temporary_policy(broker, vhost, queue):
         return LEFTOVER_POLICY
-    return find_obstacle_in_role(broker, vhost, queue)
+    return find_obstacle_in_policy_copy(broker.pk, vhost, queue) or find_obstacle_in_role(broker, vhost, queue)
 
 
 def find_obstacle_in_role(broker: Broker, vhost: str, queue: str) -> Obstacle | None:

@@ -64,7 +64,7 @@ def _find_queues_with_copies(policies: Policies, policy: Policy) -> list[ChangeG
     ]
     if not queues:
         return []
-    title = f"{format_target_counts(queues)} will keep a copy of the old settings. Update it under Dead letters"
+    title = f"{format_target_counts(queues)} will get these settings through Warren’s copy, except for delivery-limit"
     return [ChangeGroup(title, format_truncated_list([queue.name for queue in queues[:_NAMED]], len(queues)), ())]
 
 

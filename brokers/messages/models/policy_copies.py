@@ -1,0 +1,39 @@
+"""The state of the policies that remove a queue's delivery limit. Times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from django.db import models
+
+from brokers.registry.models import Broker
+
+
+class CopyProblem(models.TextChoices):
+    OUTDATED = "outdated", "Warren’s policy is outdated"
+    NOT_APPLIED = "not_applied", "Warren’s policy could not be updated"
+    OVERRIDDEN = "overridden", "Delivery limit is back"
+    CONSUMERS = "consumers", "Warren is keeping the delivery limit disabled"
+
+
+class PolicyCopy(models.Model):
+    """One `no-delivery-limit-` policy on a broker."""
+
+    # Without a constraint, the previous release can still delete a broker.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    # The copied policy and its settings when the copy was last known to be current. Only such a copy is updated.
+    source = models.TextField(default="")
+    settings = models.JSONField(null=True)
+    # The settings of an update that RabbitMQ didn't apply. It is not repeated.
+    rejected = models.JSONField(null=True)
+    # Whether it protects the messages of an interrupted read.
+    is_kept = models.BooleanField(default=False)
+    # From when on it may be removed if it is unused. None if another installation may be using it.
+    removable_ms = models.BigIntegerField(null=True)
+    unused_since_ms = models.BigIntegerField(null=True)
+    # A `CopyProblem`, or empty.
+    problem = models.CharField(max_length=20, default="")
+    detail = models.TextField(default="")
+
+    class Meta:
+        constraints = (models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="one_copy_per_queue"),)

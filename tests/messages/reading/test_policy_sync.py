@@ -1,0 +1,154 @@
+"""Warren's copy of a policy follows the operator's changes, on a real broker."""
+
+import json
+import shlex
+import time
+
+import pytest
+from django.utils.module_loading import import_string
+
+from brokers.core import clock
+from brokers.rabbitmq.policies import policy as policy_table
+from dashboard.accounts.models import AuditEntry
+from dashboard.schedule import TASKS
+from tests.messages.reading.conftest import COUNT
+from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+NAME = "no-delivery-limit-dead"
+
+
+def sync(incident):
+    for task in TASKS:
+        if task.label == "Policy copy updates":
+            import_string(task.run)(incident.broker.pk)
+
+
+def save_copy(incident):
+    assert incident.post(f"{incident.api_url}/limit-policy").json()["state"] == "applied"
+
+
+def fetch_settings(incident):
+    definition = incident.fetch_policies()[NAME]["definition"]
+    assert definition.pop("delivery-limit") in {-1, 10**9}
+    return definition
+
+
+@pytest.mark.parametrize("is_followed", [True, False])
+def test_raised_ttl_reaches_the_queue(incident, is_followed):
+    incident.set_policy("defaults", {"message-ttl": 1000, "delivery-limit": 20})
+    save_copy(incident)
+    incident.assert_intact("dead")
+    if not is_followed:
+        incident.rule.delete()
+    incident.set_policy("defaults", {"message-ttl": 14 * clock.DAY_MS, "delivery-limit": 3})
+    sync(incident)
+    incident.published["dead"] = 0
+    incident.publish("dead", 50)
+    time.sleep(3)
+    assert incident.count("dead") == (50, 0)
+    assert fetch_settings(incident) == {"message-ttl": 14 * clock.DAY_MS}
+    sync(incident)
+    assert AuditEntry.objects.filter(action="policy_copy.update").get().outcome == "done"
+
+
+def test_copy_follows_new_deleted_and_overriding_policies(incident):
+    save_copy(incident)
+    for name, length, priority in (("newer", 500, 5), ("top", 600, 95)):
+        assert not incident.list_problems()
+        incident.set_policy(name, {"max-length": length, "delivery-limit": 30}, priority)
+        sync(incident)
+        assert fetch_settings(incident) == {"max-length": length}
+    assert [one.title for one in incident.list_problems()] == ["Delivery limit is back"]
+    for name in ("top", "newer", "defaults"):
+        incident.server.api("DELETE", f"policies/{incident.vhost}/{name}")
+    sync(incident)
+    assert (fetch_settings(incident), incident.list_problems()) == ({}, [])
+    incident.assert_intact("dead")
+
+
+def test_preview_of_an_edit_counts_what_the_copy_will_drop(incident):
+    save_copy(incident)
+    edit = {"vhost": incident.vhost, "name": "defaults", "pattern": ".*", "definition": {"max-length": 5}}
+    response = incident.post(f"/api/v1/brokers/{incident.broker.pk}/operations/policy.set", **edit, dry_run=True)
+    assert response.json()["preview"]["messages"] == COUNT - 5
+
+
+def test_copy_that_is_already_outdated_opens_a_problem_with_a_preview(incident):
+    body = {"pattern": "^dead$", "priority": 90, "definition": {"max-length": 900, "delivery-limit": 10**9}}
+    incident.server.api("PUT", f"policies/{incident.vhost}/{NAME}", body)
+    incident.set_policy("defaults", {"max-length": 5})
+    incident.poll()
+    for _ in range(2):
+        sync(incident)
+    [problem] = incident.list_problems()
+    assert f"Up to {COUNT - 5} messages" in Page.open(incident.client, dict(problem.links)["Review update"]).text
+    incident.assert_intact("dead")
+    Page.open(incident.client, dict(problem.links)["Review update"]).press("Save policy")
+    incident.set_policy("defaults", {"max-length": 7})
+    sync(incident)
+    assert (fetch_settings(incident), incident.list_problems()) == ({"max-length": 7}, [])
+
+
+def test_ignored_update_is_reverted_and_stops_scans(incident, monkeypatch):
+    save_copy(incident)
+    before = fetch_settings(incident)
+    monkeypatch.setitem(policy_table._UNSUPPORTED, "quorum", frozenset())
+    incident.set_policy("streams", {"initial-cluster-size": 1}, priority=5)
+    for _ in range(2):
+        sync(incident)
+    assert AuditEntry.objects.filter(action="policy_copy.update").get().outcome == "failed"
+    assert "reverted" in incident.post(f"{incident.api_url}/limit-policy").json()["detail"]
+    assert fetch_settings(incident) == before
+    assert "stopped reading" in incident.list_problems()[0].detail
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") is None
+
+    incident.server.api("DELETE", f"policies/{incident.vhost}/streams")
+    sync(incident)
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") == COUNT
+    incident.assert_intact("dead")
+
+
+def test_copy_is_removed_only_if_unused(incident, clock):
+    def is_removed():
+        for _ in range(2):
+            sync(incident)
+            clock.advance(15)
+        return NAME not in incident.fetch_policies()
+
+    save_copy(incident)
+    incident.rule.delete()
+    assert not is_removed()
+    with incident.connection.channel() as channel:
+        tags = [channel.basic_get("dead")[0].delivery_tag for _ in range(COUNT)]
+        incident.published["dead"] = 0
+        incident.poll()
+        assert not is_removed()
+        channel.basic_ack(tags[-1], multiple=True)
+    incident.rule.save()
+    wait_until(lambda: incident.server.api("GET", f"queues/{incident.vhost}/dead")["messages"] == 0, 60, "it is empty")
+    assert not is_removed()
+    incident.rule.delete()
+    assert is_removed()
+
+    incident.rule.save()
+    save_copy(incident)
+    incident.channel.queue_delete("dead")
+    del incident.published["dead"]
+    incident.poll()
+    assert is_removed()
+
+
+def test_operators_own_policy_replaces_the_copy_and_spares_work_queues(incident):
+    command = incident.client.get(f"{incident.api_url}/limit-policy").json()["alternative"]
+    *_, priority, _, name, pattern, definition = shlex.split(command)
+    body = {"pattern": pattern, "priority": int(priority.partition("=")[2]), "definition": json.loads(definition)}
+    incident.server.api("PUT", f"policies/{incident.vhost}/{name}", body)
+    queues = incident.server.api("GET", f"queues/{incident.vhost}?disable_stats=true")
+    assert {queue["name"]: queue["policy"] for queue in queues} == {"dead": name, "work": "defaults"}
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") == COUNT
+    incident.assert_intact("dead")
