@@ -19,6 +19,7 @@ FAILURE_PREFIX = "failure."
 SCANS_STOPPED = "scans_stopped"
 COLLECTING_STOPPED = "collecting_stopped"
 POLICY_COPY = "policy_copy"
+STRANDED = "stranded_messages"
 ACCESS_REFUSED = "permissions.refused_after_change"
 LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"
@@ -70,7 +71,7 @@ class ProblemIdentity(NamedTuple):
         return (
             self.kind == "queue"
             and not self.is_failure_group
-            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, POLICY_COPY}
+            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, POLICY_COPY, STRANDED}
         )
 
 

@@ -100,7 +100,8 @@ class Archiver:
             self._hold.open_memory_budget(self._info, REPLAY_SHARE),
             result.facts.is_unsafe_to_cancel_consumer,
         )
-        reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
+        with self._hold.begin_read():
+            reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -118,7 +119,8 @@ class Archiver:
                 if result.fewer:
                     reader.stop()
             self._hold.renew_if_due()
-        reader.requeue_held_messages()
+        if reader.requeue_held_messages():
+            self._hold.end_read()
         self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(result.ids) - result.again))
         if ready is not None and len(result.ids) + result.again >= ready:
             rows = archive_storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)

@@ -191,10 +191,9 @@ class _PeekRun:
         ready = self.info.facts.ready
         self.to_show = self.report.plan.messages
         before = self.hold.requeued_count if ready is None else min(self.hold.requeued_count, ready)
-        if self.guard is CrashProtection.ONE_AT_A_TIME and before > ONE_BY_ONE_AT_MOST:
-            reader = self._create_reader(self.to_show)
-        else:
-            reader = self._create_reader(max(self.to_show, before))
+        is_too_slow = self.guard is CrashProtection.ONE_AT_A_TIME and before > ONE_BY_ONE_AT_MOST
+        with self.hold.begin_read():
+            reader = self._create_reader(self.to_show if is_too_slow else max(self.to_show, before))
         began = clock.monotonic()
         try:
             self._read_messages(reader, began, before, is_canceled)
@@ -204,7 +203,8 @@ class _PeekRun:
                 self._read_messages(reader, began, before, is_canceled)
         finally:
             if self.connection.error is None:
-                reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE)
+                if reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE):
+                    self.hold.end_read()
                 self.connection.process_events()
             self.report.held_s = clock.monotonic() - began
         if self.info.facts.queue_type == "quorum":

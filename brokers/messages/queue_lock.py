@@ -21,7 +21,7 @@ from brokers.core import clock, leases
 from brokers.core.leases import Lease
 from brokers.jobs.models import JobState
 from brokers.jobs.periodic.parts import run_part
-from brokers.messages import archive_storage, safety_net
+from brokers.messages import archive_storage, interrupted_reads, safety_net
 from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.errors import MessagesError
@@ -34,8 +34,8 @@ from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
 from brokers.messages.replay.replay_job import get_exclusive_jobs
 from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.errors import BrokerError, ResponseError
-from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.amqp.errors import ChannelClosedError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError, ResponseError
 from brokers.rabbitmq.policies.vhost import GUARD_NAME
 from brokers.registry.models import Broker, BrokerObject
 
@@ -75,12 +75,45 @@ class QueueLock:
         # While this is true, health checks attribute the queue's requeues to Warren.
         self.is_reading = True
         # Whether a read under the current temporary policy ended without requeuing its messages.
-        self.was_interrupted = bool(row.policy)
+        self.was_interrupted = bool(row.policy and (row.interruptions or not row.stranded))
         self._row = row
         self._lease = lease
         self._budget: SharedMemoryBudget | None = None
         self._renewed_at = clock.monotonic()
         self._recorded_ms = 0
+        self._policy: safety_net.TemporaryPolicy | None = None
+        self._must_keep_limit = bool(row.policy and row.interruptions)
+        # Whether RabbitMQ may have sent messages that this lock's holder hasn't acked or requeued.
+        self.holds_messages = False
+
+    @property
+    def interruptions(self) -> int:
+        return self._row.interruptions
+
+    @contextmanager
+    def begin_read(self) -> Iterator[None]:
+        """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`."""
+        self.holds_messages = True
+        self._row.interruptions += 1
+        if self._row.policy:
+            # The cleanup after a crash needs to know.
+            self.renew(interruptions=self._row.interruptions)
+        try:
+            yield
+        except (ForbiddenError, NotFoundError, ChannelClosedError):
+            self.end_read()
+            raise
+
+    def end_read(self) -> None:
+        """Call this once every message is acked or requeued."""
+        self.holds_messages = False
+        self._row.interruptions = int(self._must_keep_limit)
+
+    def record_failure(self, error: BrokerError) -> None:
+        self.was_interrupted = True
+        if self.holds_messages and interrupted_reads.is_unreadable_message_error(error):
+            error.detail = f"{error.detail.removesuffix('.')}."
+            error.remedy = f"Each attempt counts as a delivery. {interrupted_reads.UNREADABLE_ADVICE}"
 
     @property
     def requeued_count(self) -> int:
@@ -125,6 +158,8 @@ class QueueLock:
         """Renew the lock and save `changes` to its database row. Raises QueueBusyError if the lock was lost."""
         if not self.try_renew(**changes):
             raise QueueBusyError(f"This process stalled, and another process took over {self._row.queue}.")
+        if self._policy is not None:
+            self._policy.follow_changes()
 
     def renew_if_due(self) -> None:
         """Renew the lease if needed. Call this often. Raises QueueBusyError if the lock was lost."""
@@ -136,37 +171,36 @@ class QueueLock:
         if clock.monotonic() - self._renewed_at > _TELL_S:
             self.renew(read=count)
 
-    def create_temporary_policy(self, guard: CrashProtection, in_force: Policy | None) -> bool:
+    def create_temporary_policy(self, guard: CrashProtection, info: QueueInfo) -> bool:
         """Create a temporary policy that prevents message loss during a read, if `guard` calls for one.
 
-        The new policy is based on `in_force`, the policy that currently applies to the queue. Return False if the
-        broker refuses the new policy or an earlier temporary policy can't be reused.
+        The new policy is based on the one that applies according to `info`. Return False if the broker refuses or
+        ignores it, or if an earlier temporary policy of the other kind must stay.
 
         Raises BrokerError, or QueueBusyError if the lock was lost.
         """
         if guard not in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE}:
             return True
         row = self._row
-        if row.policy or row.safety_queue:
-            is_same_kind = bool(row.safety_queue) == (guard is CrashProtection.SAFETY_QUEUE)
-            return is_same_kind and row.guard_problem == _AWAITING_REQUEUE and self._put_policy(guard, in_force)
-        token = secrets.token_hex(4)
-        row.policy = f"{GUARD_NAME}{token}"
-        row.safety_queue = f"warren.safety.{token}" if guard is CrashProtection.SAFETY_QUEUE else ""
-        self.renew(policy=row.policy, safety_queue=row.safety_queue)
-        return self._put_policy(guard, in_force)
-
-    def _put_policy(self, guard: CrashProtection, in_force: Policy | None) -> bool:
-        row = self._row
-        # If this read is interrupted too, the wait for a requeue starts again.
-        row.guard_problem = ""
-        self.renew(guard_problem="")
+        needs_queue = guard is CrashProtection.SAFETY_QUEUE
+        if not row.policy:
+            token = secrets.token_hex(4)
+            row.policy = f"{GUARD_NAME}{token}"
+            row.safety_queue = f"warren.safety.{token}" if needs_queue else ""
+        elif needs_queue and (self._must_keep_limit or not row.safety_queue):
+            return False
+        if row.guard_problem == _AWAITING_REQUEUE:
+            # If this read is interrupted too, the wait for a requeue starts again.
+            row.guard_problem = ""
+        self.renew(policy=row.policy, safety_queue=row.safety_queue, guard_problem=row.guard_problem)
+        policy = safety_net.TemporaryPolicy(self.broker, row, guard, info)
         try:
-            safety_net.create_temporary_policy_and_queue(self.broker, row, guard, in_force)
+            policy.create()
         except ResponseError as error:
             logger.info("No policy protects the messages in %s while they are being read: %s", row.queue, error.detail)
             self.remove_temporary_policy()
             return False
+        self._policy = policy
         return True
 
     def remove_temporary_policy(self) -> None:
@@ -177,11 +211,20 @@ class QueueLock:
         row = self._row
         if not row.policy and not row.safety_queue:
             return
+        self._policy = None
         stored: list[int] = []
         try:
+            is_unsettled = self._must_keep_limit or self.holds_messages
+            if is_unsettled and interrupted_reads.keep_raised_limit(self.broker, row):
+                self.was_interrupted = False
+            if self._must_keep_limit and not row.guard_problem:
+                # The holder crashed, which says nothing about the queue's messages.
+                row.interruptions = 0
+            self._must_keep_limit = False
             if self._is_awaiting_requeue():
                 self._lease.renew(guard_problem=row.guard_problem, peeked_ms=row.peeked_ms)
                 return
+            self.was_interrupted = False
             safety_net.delete_temporary_policy_and_queue(
                 self.broker, row, lambda messages: stored.extend(self._archive_dead_lettered_messages(messages))
             )
@@ -192,10 +235,12 @@ class QueueLock:
             )
         else:
             row.policy = row.safety_queue = row.guard_problem = ""
-            self.was_interrupted = False
+            row.stranded = 0
             # The connection closed cleanly, so the broker has received every ack.
             ArchivedMessage.objects.filter(pk__in=stored).update(acknowledged=True)
-        self._lease.renew(policy=row.policy, safety_queue=row.safety_queue, guard_problem=row.guard_problem)
+        self._lease.renew(
+            policy=row.policy, safety_queue=row.safety_queue, guard_problem=row.guard_problem, stranded=row.stranded
+        )
 
     def _is_awaiting_requeue(self) -> bool:
         """Return whether the policy must stay, and note since when. Raises BrokerError."""
@@ -235,7 +280,7 @@ class QueueLock:
         if self.try_renew():
             archive_storage.restore_unconfirmed_messages(self.broker, self._row.vhost, self._row.queue)
         self.remove_temporary_policy()
-        if self._row.returned or self._row.policy or self._row.safety_queue:
+        if self._row.returned or self._row.interruptions or self._row.policy or self._row.safety_queue:
             self._lease.release(**self._get_requeue_state())
         else:
             self._lease.row.filter(claim=self._lease.token).delete()
@@ -248,6 +293,7 @@ class QueueLock:
             "returned": row.returned,
             "head_count": row.head_count,
             "there": row.there,
+            "interruptions": row.interruptions,
             "peeked_ms": row.peeked_ms,
         }
 
@@ -268,8 +314,8 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
         hold.remove_temporary_policy()
         yield hold
         hold.record_acks_as_received()
-    except BrokerError:
-        hold.was_interrupted = True
+    except BrokerError as error:
+        hold.record_failure(error)
         raise
     finally:
         hold.release()
@@ -295,6 +341,9 @@ def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> It
         # This read also marks messages as redelivered, which the next archiving must know.
         hold.in_doubt = archive_storage.load_possible_redeliveries(broker, vhost, queue)
         yield hold
+    except BrokerError as error:
+        hold.record_failure(error)
+        raise
     finally:
         hold.release()
 
@@ -354,6 +403,7 @@ def _release_abandoned_lock(row: QueueHold) -> bool:
     lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
     if lease is None:
         return False
+    row.refresh_from_db()
     hold = QueueLock(row.broker, row, lease)
     hold.in_doubt = archive_storage.load_possible_redeliveries(row.broker, row.vhost, row.queue)
     hold.release()

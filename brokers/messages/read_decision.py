@@ -95,7 +95,11 @@ def apply_temporary_policy(
     Return the queue details and the plan to follow. If the broker refuses or ignores the policy, this is a new plan
     that doesn't need one.
     """
-    if hold.create_temporary_policy(plan.guard, info.policy):
+    is_unchecked = plan.guard in {CrashProtection.HEAD_FIRST, CrashProtection.ONE_AT_A_TIME}
+    if hold.interruptions and not hold.holds_messages and is_unchecked and info.facts.may_redirect_dead_letters:
+        # These methods check a message's delivery count, but an unreadable message never arrives.
+        hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, info)
+    if hold.create_temporary_policy(plan.guard, info):
         return info, plan
     info = replace(info, facts=replace(info.facts, may_write_policies=False, has_policy_failed=True))
     return info, plan_of(info.facts)

@@ -192,11 +192,14 @@ class Reader:
             consumer.channel.deliveries.clear()
         return pending
 
-    def requeue_held_messages(self, *, by_closing: bool = False) -> None:
+    def requeue_held_messages(self, *, by_closing: bool = False) -> bool:
         """Requeue all messages that were held or never read, keeping their original order.
 
         If `by_closing` is true, requeue them by closing their channels instead of sending basic.nack.
+
+        Return False if RabbitMQ had already closed a channel, which counts as a delivery of its messages.
         """
+        is_intact = self.connection.error is None and all(each.channel.error is None for each in self._consumers)
         for consumer in self._consumers:
             self._stop_consumer(consumer)
             if consumer.due and by_closing:
@@ -215,6 +218,7 @@ class Reader:
             consumer.held.clear()
             consumer.channel.deliveries.clear()
         self.exhausted = True
+        return is_intact
 
     def _close_channel(self, consumer: ConsumerChannel, *, waits: bool) -> None:
         """Close a channel. If `waits` is true, also wait until the queue has removed the channel's consumer."""

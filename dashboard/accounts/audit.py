@@ -30,6 +30,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.replay.state import load_state
+from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
@@ -328,6 +329,13 @@ def _add_details(entry_id: int, details: Mapping[str, Any]) -> None:
         entry.save(update_fields=["intent"])
 
 
+def _record_kept_policy(broker: Broker, policy: Policy, **_: Any) -> None:
+    with audit_policy_copy("keep", broker, policy) as done:
+        done.record_change(None, policy.keys)
+        done.detail = "An interrupted read may have pushed messages over their delivery limit."
+
+
+limit_policy_kept.connect(_record_kept_policy, dispatch_uid="audit entry of a kept policy")
 # Workers import this module at startup (see dashboard.celery). Other processes end jobs only through `act`.
 job_ended.connect(_record_job_outcome, dispatch_uid="audit entry of a job")
 

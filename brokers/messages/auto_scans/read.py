@@ -18,6 +18,7 @@ from brokers.messages import facts, queue_lock
 from brokers.messages.archive_storage import read_delivery_count
 from brokers.messages.auto_scans import budget, give_way, safety
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
+from brokers.messages.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
 from brokers.messages.peek_report import PeekedMessage, PeekReport, build_peeked_message
@@ -140,7 +141,10 @@ class _Read:
         if obstacle := safety.find_obstacle_in_counts(info.facts.queue_type, ready, consumers):
             raise _UnsafeError(obstacle)
         if not ready:
+            hold.end_read()
             return
+        if hold.interruptions >= MAX_FAILED_READS:
+            raise _UnsafeError(safety.INTERRUPTED)
         max_size = _compute_size_limit(self._broker, info, ready)
         hold.is_reading = True
         self._check_in(hold)
@@ -150,7 +154,8 @@ class _Read:
             hold.renew(returned=ready)
         self.requested, self.raised_counts = ready, safety.raises_delivery_counts(info)
         channel.set_prefetch(ready)
-        tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
+        with hold.begin_read():
+            tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
         try:
             self._receive(connection, channel, hold, max_size)
             if len(self.messages) == ready and build_peek_plan(info.facts).give_back is RequeueMethod.NACK:
@@ -159,6 +164,7 @@ class _Read:
         finally:
             if connection.error is None:
                 channel.close()
+                hold.end_read()
                 wait_for_requeue(connection, self._queue, ready)
             self._lease.renew(held_ms=clock.now_ms())
 

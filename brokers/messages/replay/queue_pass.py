@@ -78,6 +78,7 @@ class QueueReplayAttempt(ReplayAttempt):
             state.passes += 1
             state.first_unacked_batch = state.first_unacked_batch or 0
         source: QueueSource | None = None
+        moved_at = self.moved_at
         try:
             with (
                 lock_source_queue(
@@ -104,10 +105,15 @@ class QueueReplayAttempt(ReplayAttempt):
                 return self._replay_locked_queue(source, reading, publishing)
         except BrokerError:
             self._broke_at = clock.monotonic()
+            # RabbitMQ also counts a delivery that it fails to send.
+            if source is not None and (source.read_count or source.hold.holds_messages):
+                self.failed_reads += 1
             with edit_state(running, durable=True) as state:
                 state.has_lost_connection = True
             raise
         finally:
+            if self.moved_at != moved_at:
+                self.failed_reads = 0
             if self._missing.count and source is not None:
                 self._missing.count = max(0, self._missing.count - source.hold.rescued)
                 running.save_progress(counts={"missing": self._missing.count})

@@ -86,9 +86,10 @@ class QueueSource:
         """
         parks = self.info.facts.is_unsafe_to_cancel_consumer
         budget, self._publishing = self.hold.open_memory_budget(self.info, REPLAY_SHARE), publishing
-        self._reader = Reader(
-            connection, self.queue.encode(), max_count, self.prefetch_count, may_go_on, parks=parks, budget=budget
-        )
+        with self.hold.begin_read():
+            self._reader = Reader(
+                connection, self.queue.encode(), max_count, self.prefetch_count, may_go_on, parks=parks, budget=budget
+            )
 
     @property
     def reader(self) -> Reader:
@@ -236,7 +237,8 @@ class QueueSource:
             self._hold_or_archive_messages(consumer, messages, NOT_SENT)
         self._read_previously_requeued_messages()
         self.kept = self.reader.held_count
-        self.reader.requeue_held_messages(by_closing=self.must_requeue_by_closing_channel)
+        if self.reader.requeue_held_messages(by_closing=self.must_requeue_by_closing_channel):
+            self.hold.end_read()
 
     def record_requeued_count(self, ready: int | None) -> None:
         """Record how many messages this replay requeued to a quorum queue.

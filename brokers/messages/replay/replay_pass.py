@@ -59,6 +59,8 @@ class ReplayAttempt:
         self._throttle = Throttle(pace, self.monitor, running.paced)
         # Progress resets the time that the replay waits for a failed broker.
         self.moved_at = clock.monotonic()
+        # How many attempts since then have cost deliveries and ended in an error.
+        self.failed_reads = 0
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
         self._sources: SourceFinder | None = None

@@ -9,6 +9,7 @@ from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
+from brokers.messages.interrupted_reads import MAX_FAILED_READS, describe_leftovers
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.queue_counts import count_remaining_messages
 from brokers.messages.queue_lock import QueueBusyError
@@ -103,15 +104,24 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
         except (BrokerError, QueueBusyError) as error:
             was_interrupted = True
             rest_s = None if one_pass.spec.is_synchronous else backoff.plan_retry(error, one_pass.moved_at)
-            if rest_s is None:
+            is_futile = one_pass.failed_reads >= MAX_FAILED_READS
+            if rest_s is None or is_futile:
                 _save_remaining_count(running, one_pass)
                 _record_possible_loss(running, one_pass, is_final=True)
+                if is_futile:
+                    raise _stop_retrying(running, one_pass.spec, error) from error
                 raise
             report_stall(running, error.detail)
             logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.detail)
             _sleep_interruptibly(running, rest_s)
         _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
     _record_result(running, one_pass)
+
+
+def _stop_retrying(running: RunningJob, spec: Spec, error: BrokerError | QueueBusyError) -> JobFailedError:
+    _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
+    summary = "Stopped after two attempts that made no progress."
+    return JobFailedError(f"{summary} {error.detail} {error.remedy} {_describe_leftovers(running, spec)}".strip())
 
 
 def _run_pass(running: RunningJob, one_pass: _Attempt, *, was_interrupted: bool) -> bool:
@@ -184,12 +194,20 @@ def _build_result_notes(running: RunningJob, spec: Spec) -> list[str]:
         _describe_messages_not_found(running, spec),
         describe_unacked_messages(running.counts.get("held_by_consumers", 0)),
         REORDERED if state.has_reordered else "",
+        _describe_leftovers(running, spec),
     ]
     if state.was_nacked:
         notes.append("RabbitMQ rejected messages that may still have reached a queue.")
     elif state.was_target_unavailable:
         notes.append("A target queue was full or down.")
     return [note for note in notes if note]
+
+
+def _describe_leftovers(running: RunningJob, spec: Spec) -> str:
+    broker = running.job.broker
+    if broker is None or spec.from_archive:
+        return ""
+    return describe_leftovers(broker, spec.vhost, spec.queue, is_empty=running.counts.get("left") == 0)
 
 
 def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:

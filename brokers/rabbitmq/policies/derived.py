@@ -15,6 +15,8 @@ DEAD_LETTER_KEYS: Final = ("dead-letter-exchange", "dead-letter-routing-key")
 # Applications that count attempts themselves use a limit this high as "unlimited". NServiceBus doesn't start with any
 # other value.
 _UNLIMITED: Final = 100_000
+# High enough for any read. With no limit at all, RabbitMQ 4.0 would requeue messages at the tail.
+RAISED_LIMIT: Final = 1_000_000
 # No message reaches this limit. It stands for "unlimited" on versions that mishandle -1.
 UNREACHABLE_LIMIT: Final = 1_000_000_000
 

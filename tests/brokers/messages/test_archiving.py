@@ -9,6 +9,7 @@ import pytest
 from brokers.messages import archive_storage, archiver, archiving, peeking, queue_lock
 from brokers.messages.archive_notes import Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
+from brokers.messages.facts import fetch_queue_info
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.queue_counts import wait_for_requeue
@@ -217,7 +218,7 @@ def test_temporary_objects_are_removed_after_a_crash(broker: TestBroker, vhost: 
     broker.api("PUT", f"policies/{vhost}/short", {"pattern": "dlq", "definition": short.definition})
     here = register_test_broker(broker)
     with queue_lock.lock_queue(here, vhost, "dlq") as hold:
-        hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, short)
+        hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, fetch_queue_info(here, vhost, "dlq", 1))
         [policy] = [one for one in broker.api("GET", f"policies/{vhost}") if one["name"] != "short"]
         assert policy["definition"]["max-length"] == 9
         killed = connect(address, "Warren tests: killed")

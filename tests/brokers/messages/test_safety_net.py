@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from brokers.messages import archiving, interrupted_reads, queue_lock
+from brokers.messages.facts import fetch_queue_info
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.rabbitmq.amqp.connection import connect
@@ -42,7 +43,7 @@ def here(broker: TestBroker, vhost: str) -> Broker:
 
 def test_temporary_queue_is_removed_after_archiving(here: Broker, broker: TestBroker, vhost: str) -> None:
     with queue_lock.lock_queue(here, vhost, "dlq") as hold:
-        assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, None)
+        assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, fetch_queue_info(here, vhost, "dlq", 1))
         assert [kind for name, kind in queues(broker, vhost) if name != "dlq"] == ["classic"]
     for _ in range(2):
         assert len(archiving.archive_messages(here, vhost, "dlq", 1, "").ids) == 1
@@ -107,7 +108,7 @@ def test_policy_stays_until_a_lost_connections_messages_are_requeued(
 ) -> None:
     def read_and_time_out() -> None:
         with queue_lock.lock_queue(here, vhost, "dlq") as hold:
-            assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, None)
+            assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, fetch_queue_info(here, vhost, "dlq", 1))
             lost.channel().basic_consume("dlq", lambda *_: None)
             raise build_reply_timeout_error("the broker", 10)
 

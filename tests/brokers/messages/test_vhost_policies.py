@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from brokers.messages import peeking, queue_lock
+from brokers.messages.facts import fetch_queue_info
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.read_decision import PeekRefusedError
@@ -77,7 +78,7 @@ def test_peek_ignores_an_outdated_delivery_limit(broker: TestBroker, vhost: str)
     register_queue(here, vhost, "source")
     register_queue(here, vhost, "dlq", QueueDetail(type="quorum", dead_letters_of=("source",), dead_letter_sources=1))
     with queue_lock.lock_queue(here, vhost, "dlq") as hold:
-        hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, None)
+        hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, fetch_queue_info(here, vhost, "dlq", 1))
         _wait_for_reported_limit(broker, vhost, 1_000_000)
     with pytest.raises(PeekRefusedError) as refused:
         peeking.peek_queue(here, vhost, "dlq", 10, allow_policy=False)

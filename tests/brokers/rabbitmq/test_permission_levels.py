@@ -19,6 +19,7 @@ from brokers.cluster.probe import services as probes
 from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.messages import archiving, peeking, queue_lock
+from brokers.messages.facts import fetch_queue_info
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.peek_report import PeekedMessage
 from brokers.rabbitmq.connect import permission_levels
@@ -125,7 +126,9 @@ class Features:
         limited = {"x-queue-type": "quorum", "x-delivery-limit": 0}
         self.shop.channel.queue_declare("limited", durable=True, arguments=limited)
         with queue_lock.lock_queue(self.row, self.vhost, "limited") as hold:
-            assert hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, None)
+            assert hold.create_temporary_policy(
+                CrashProtection.SAFETY_QUEUE, fetch_queue_info(self.row, self.vhost, "limited", 1)
+            )
         assert queue_lock.find_leftover_temporary_policy(self.row, self.vhost, "limited") is None
 
     def probe(self) -> None:

@@ -8,6 +8,9 @@ import pytest
 from django.utils.module_loading import import_string
 
 from brokers.core import clock
+from brokers.messages.facts import fetch_queue_info
+from brokers.messages.peek_planning import CrashProtection
+from brokers.messages.queue_lock import lock_queue
 from brokers.rabbitmq.policies import policy as policy_table
 from dashboard.accounts.models import AuditEntry
 from dashboard.schedule import TASKS
@@ -152,3 +155,15 @@ def test_operators_own_policy_replaces_the_copy_and_spares_work_queues(incident)
     incident.run_due_scans(clock.DAY_MS)
     assert incident.count_scanned("dead") == COUNT
     incident.assert_intact("dead")
+
+
+def test_temporary_policy_follows_changes_during_a_long_read(incident, clock):
+    info = fetch_queue_info(incident.broker, incident.vhost, "dead", 1)
+    with lock_queue(incident.broker, incident.vhost, "dead") as hold:
+        assert hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, info)
+        incident.set_policy("top", {"message-ttl": 9_000_000}, priority=200)
+        clock.advance(20)
+        hold.renew_if_due()
+        applied = max(incident.fetch_policies().values(), key=lambda policy: policy["priority"])
+        assert applied["definition"] == {"message-ttl": 9_000_000, "delivery-limit": 1_000_000}
+    assert set(incident.fetch_policies()) == {"defaults", "top"}

@@ -51,13 +51,13 @@ def test_ignored_copy_from_an_earlier_release_stops_scans(incident, ignored_poli
 def test_nothing_is_read_if_the_policy_is_overridden_after_planning(incident, monkeypatch, kind):
     if incident.server.release < (4, 3):
         pytest.skip("Only 4.3 and later need a raised limit.")
-    create = safety_net.create_temporary_policy_and_queue
+    create = safety_net.TemporaryPolicy.create
 
     def override_first(*arguments):
         incident.set_policy("top", {"delivery-limit": 20}, priority=500, kind=kind)
         return create(*arguments)
 
-    monkeypatch.setattr(safety_net, "create_temporary_policy_and_queue", override_first)
+    monkeypatch.setattr(safety_net.TemporaryPolicy, "create", override_first)
     response = peek(incident)
     assert response.status_code == 422
     assert "RabbitMQ did not apply" in response.json()["detail"]
