@@ -99,7 +99,7 @@ SETTINGS = Section(
         Page(
             "Brokers",
             "brokers",
-            subpages=("broker_add", "broker_edit", "broker_remove", "broker_retention*"),
+            subpages=("broker_add", "broker_edit", "broker_objects", "broker_remove", "broker_retention*"),
             allowed=Rights.can_see_whole_broker,
             manual="guides/start/brokers.html",
             parts=(Part("Status", "status"),),

@@ -15,6 +15,7 @@ from brokers.rabbitmq.definitions.sections import (
     GLOBAL_PARAMETERS,
     PARAMETERS,
     PERMISSIONS,
+    POLICIES,
     QUEUES,
     SECTIONS,
     TOPIC_PERMISSIONS,
@@ -34,6 +35,7 @@ from brokers.rabbitmq.definitions.settings import (
     normalize_queue_type,
 )
 from brokers.rabbitmq.errors import quote_name
+from brokers.rabbitmq.policies.copies import is_policy_copy
 from brokers.rabbitmq.versions import parse_version_numbers
 
 _RESERVED: Final = "amq."
@@ -189,6 +191,8 @@ class _Comparer:
         changes = () if current is None else diff_records(section, current, expected)
         if current is not None and not changes:
             self.result.matching.add((section, section.get_record_identity(record)))
+        elif _is_policy_copy(section, record) and (current is not None or not self.target.is_broker):
+            self._skip_record(section, record, "Warren maintains this policy. Change the policy that it copies.")
         elif self.target.is_broker and (reason := self._get_skip_reason(section, record)):
             self._skip_record(section, record, reason)
         elif self.target.is_broker and (reason := self._get_rejection_reason(section, record)):
@@ -312,6 +316,8 @@ class _Comparer:
         current = self.current.records[section]
         for identity in sorted(current.keys() - self.file.records[section].keys()):
             record = current[identity]
+            if _is_policy_copy(section, record):
+                continue
             mentioned = invalid and self.file.describe_record(section, record) in invalid
             if not mentioned and not (self.target.is_broker and self._is_built_in(section, record)):
                 yield Difference(Status.EXTRA, section, None, record)
@@ -331,6 +337,10 @@ class _Comparer:
         if section is BINDINGS:
             return not record["source"] or _is_temporary_queue_binding(record)
         return section.immutable and (not name or name.startswith(_RESERVED))
+
+
+def _is_policy_copy(section: Section, record: Record) -> bool:
+    return section is POLICIES and is_policy_copy(record["name"], str(record.get("pattern")))
 
 
 def _is_temporary_queue_binding(binding: Record) -> bool:

@@ -19,7 +19,7 @@ from brokers.rabbitmq.definitions.sections import (
     InvalidRecordError,
     Record,
     Section,
-    is_own_route,
+    is_own_object,
     to_canonical_json,
 )
 from brokers.rabbitmq.definitions.settings import get_vhost_tags
@@ -201,7 +201,7 @@ def _read_section(
             )
         elif source is not None and isinstance(record.get("vhost"), str) and record["vhost"] != source:
             elsewhere[record["vhost"]] += 1
-        elif not is_own_route(section, record):
+        elif not is_own_object(section, record):
             try:
                 _add_record(definitions, section, record if source is None else {**record, "vhost": definitions.vhost})
             except InvalidRecordError as error:

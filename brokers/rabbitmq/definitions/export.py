@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq.definitions.sections import SECTIONS, Record, is_own_route
+from brokers.rabbitmq.definitions.sections import SECTIONS, Record, is_own_object
 from brokers.rabbitmq.definitions.settings import QUEUE_TYPE, normalize_queue_type
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, quote_name
 from brokers.rabbitmq.http import response_errors
@@ -45,7 +45,7 @@ def export_definitions(client: Client, vhost: str | None) -> dict[str, Any]:
     _add_explicit_queue_types(document, live, vhost)
     _remove_exclusive_queue_bindings(document)
     for name in document.keys() & SECTIONS.keys():
-        records = [record for record in document[name] if not is_own_route(SECTIONS[name], record)]
+        records = [record for record in document[name] if not is_own_object(SECTIONS[name], record)]
         if vhost is not None:
             records = [{key: value for key, value in record.items() if key != "vhost"} for record in records]
         document[name] = sorted(records, key=partial(_get_sort_key, SECTIONS[name].keys))

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from brokers.rabbitmq.operations.operation import LONGEST_NAME
-from brokers.rabbitmq.own_queues import is_replay_exchange, is_tap_object
+from brokers.rabbitmq.own_queues import is_own_queue, is_replay_exchange, is_tap_object
+from brokers.rabbitmq.policies.vhost import is_temporary_policy
 
 Record = dict[str, Any]
 Identity = tuple[str, ...]
@@ -201,11 +202,11 @@ SECTIONS: Final = {
 }
 
 
-def is_own_route(section: Section, record: Record) -> bool:
-    """Return whether a record is a replay's or tap's exchange or binding. Warren declares those as needed."""
+def is_own_object(section: Section, record: Record) -> bool:
+    """Return whether Warren creates this object as needed, so that it is neither exported nor imported."""
+    name = str(record.get("name"))
     if section is EXCHANGES:
-        name = str(record.get("name"))
         return is_replay_exchange(name) or is_tap_object(name)
     if section is BINDINGS:
-        return is_replay_exchange(str(record.get("source"))) or is_tap_object(str(record.get("destination")))
-    return False
+        return is_replay_exchange(str(record.get("source"))) or is_own_queue(str(record.get("destination")))
+    return (section is QUEUES and is_own_queue(name)) or (section is POLICIES and is_temporary_policy(name))

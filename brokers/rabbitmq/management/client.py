@@ -149,6 +149,10 @@ class Management(BaseManagement):
         exchanges = self._fetch_list(["exchanges", *_get_vhost_segments(vhost)], Exchange, vhost=vhost)
         return deduplicate_objects([exchange for exchange in exchanges if not is_tap_object(exchange.name)])
 
+    def list_exchange_names(self) -> list[Exchange]:
+        """Return only the vhost and name of every exchange, including those of taps."""
+        return self._fetch_list(["exchanges"], Exchange, {"disable_stats": "true", "columns": "vhost,name"})
+
     def list_bindings(self, vhost: str | None = None) -> list[Binding]:
         """Return the bindings, including those of the default exchange."""
         return _omit_tap_bindings(self._fetch_list(["bindings", *_get_vhost_segments(vhost)], Binding, vhost=vhost))

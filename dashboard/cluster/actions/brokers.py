@@ -5,6 +5,8 @@ Callers must validate submitted settings first.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from django.db import transaction
 
 from brokers.alerts import rule_storage
@@ -25,9 +27,12 @@ from dashboard.accounts.rights import Role
 from dashboard.cluster.actions import broker_form as form
 from dashboard.cluster.actions import connection_test as connection
 from dashboard.cluster.actions.connection_test import SignInResult, StepReport, run_connection_test_with_deadline
+from dashboard.cluster.queries.own_objects import fetch_own_objects
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.messages.actions.archive import count_archived_messages_per_queue
+
+_LISTED_OBJECTS = 20
 
 
 def load_settings(broker: Broker) -> tuple[BrokerInput, str]:
@@ -135,8 +140,25 @@ def resume_broker(actor: Actor, broker: Broker) -> None:
 
 
 def preview_removal(actor: Actor, broker: Broker) -> Preview:
-    """Summarize the data that removing a broker would delete. Raises RefusedError."""
+    """Summarize what removing a broker would delete in Warren, and leave on the broker. Raises RefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR)
+    preview = _preview_deleted_data(broker)
+    listed = fetch_own_objects(broker)
+    notes = [str(one) for one in listed.objects[:_LISTED_OBJECTS]]
+    if unlisted := len(listed.objects) - len(notes):
+        notes.append(f"And {unlisted:,} more.")
+    if listed.objects:
+        summary = (
+            f"Warren leaves {format_count_with_noun(len(listed.objects), 'object')} on the broker, and its policies "
+            "stop following yours. To remove them first, open Warren’s objects in the broker’s settings."
+        )
+        notes.insert(0, summary)
+    if listed.caveat:
+        notes.append(f"The list of Warren’s objects may be incomplete. {listed.caveat}")
+    return replace(preview, notes=(*preview.notes, *notes))
+
+
+def _preview_deleted_data(broker: Broker) -> Preview:
     deleted = ["the stored credentials"]
     if began_ms := find_history_start_ms(broker.pk):
         history = formats.format_duration(clock.now_s() - began_ms / 1000)
@@ -174,7 +196,7 @@ def remove_broker(actor: Actor, broker: Broker, consent: Consent) -> None:
     """
     intent = {"address": broker.management_url}
     with act(actor, "broker.remove", needs=Role.ADMINISTRATOR, subject=broker.name, intent=intent) as done:
-        preview = preview_removal(actor, broker)
+        preview = _preview_deleted_data(broker)
         if preview.always and not (consent.token or consent.unchecked):
             # An expected number of messages doesn't cover the reviews, which the first note describes.
             raise ConfirmationRequiredError(preview, preview.notes[0])

@@ -26,6 +26,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.actions import brokers as acting
 from dashboard.cluster.actions.connection_test import SignInResult, summarize_connection_test
 from dashboard.cluster.forms.broker import BrokerForm
+from dashboard.cluster.queries.own_objects import fetch_own_objects
 from dashboard.cluster.queries.status_page import build_status_page
 from dashboard.common.confirmations.allowance import MoreThanConfirmedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
@@ -139,6 +140,12 @@ def toggle_broker_polling(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect("pages:brokers")
 
 
+@require_safe
+def list_own_objects(request: HttpRequest, broker_id: int) -> HttpResponse:
+    broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
+    return render(request, "cluster/own_objects.html", {"broker": broker, "listed": fetch_own_objects(broker)})
+
+
 @_any_method
 def remove_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask for a confirmation, then remove a broker with its history and its archived messages."""
@@ -176,6 +183,7 @@ urlpatterns: list[URLPattern] = [
     path("settings/brokers/test", check_broker_connection, name="broker_test_new"),
     path("settings/brokers/<id:broker_id>", edit_broker, name="broker_edit"),
     path("settings/brokers/<id:broker_id>/test", check_broker_connection, name="broker_test"),
+    path("settings/brokers/<id:broker_id>/objects", list_own_objects, name="broker_objects"),
     path("settings/brokers/<id:broker_id>/pause", toggle_broker_polling, name="broker_pause"),
     path("settings/brokers/<id:broker_id>/remove", remove_broker, name="broker_remove"),
 ]

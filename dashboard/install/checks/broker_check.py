@@ -12,6 +12,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
+from dashboard.cluster.queries.own_objects import fetch_own_objects
 from dashboard.common.process_checks.finding import Finding
 
 _SECONDS = 10.0
@@ -19,7 +20,7 @@ _AT_ONCE = 16
 
 
 def check_brokers() -> Iterator[Finding]:
-    """Test the connection to each broker that Warren polls, and yield the results.
+    """Test the connection to each broker that Warren polls, and list what Warren has on it.
 
     Raises DatabaseError if the list of brokers can't be loaded.
     """
@@ -38,7 +39,23 @@ def check_brokers() -> Iterator[Finding]:
         except BrokerError as error:
             yield Finding(broker.name, error.detail, error.remedy or "Enter the broker's URL again.")
     with ThreadPoolExecutor(_AT_ONCE) as pool:
-        yield from pool.map(_check_broker, endpoints, endpoints.values())
+        by_name = {broker.name: broker for broker in polled}
+        for finding in pool.map(_check_broker, endpoints, endpoints.values()):
+            yield finding
+            if not finding.remedy:
+                yield from _list_own_objects(by_name[finding.subject])
+
+
+def _list_own_objects(broker: Broker) -> Iterator[Finding]:
+    listed = fetch_own_objects(broker)
+    subject = f"Warren's objects on {broker.name}"
+    remedy = f"Review or remove it under Settings > Brokers > {broker.name} > Warren's objects."
+    for one in listed.objects:
+        yield Finding(subject, str(one), remedy if one.problem else "", is_warning=True)
+    if listed.caveat:
+        yield Finding(subject, listed.caveat, "Test the connection on the broker's settings page.", is_warning=True)
+    elif not listed.objects:
+        yield Finding(subject, "None.")
 
 
 def _check_broker(name: str, endpoint: Endpoint) -> Finding:

@@ -12,6 +12,7 @@ from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.registry.models import Broker
 
@@ -74,6 +75,10 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
             "This policy applies to "
             f"{format_count_with_noun(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
         )
+    if kind == "policy" and is_limit_policy(values["name"]):
+        yield "Warren stops following a queue whose delivery limit makes that unsafe."
+    if kind == "exchange" and is_replay_exchange(values["name"]):
+        yield "If a consumer retries a replayed message through this exchange, the retry can be lost."
     if kind == "shovel":
         yield "A temporary or auto-delete source queue is deleted too. Warren can only count queues on this broker."
     if kind == "federation_upstream":

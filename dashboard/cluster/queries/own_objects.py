@@ -1,0 +1,144 @@
+"""Lists the policies, exchanges and queues that Warren has on a broker, including those of other installations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+import msgspec
+
+from brokers.core import clock
+from brokers.core.text.wording import format_truncated_list
+from brokers.messages.interrupted_reads import describe_stranded_messages
+from brokers.messages.models import PolicyCopy, QueueHold
+from brokers.metrics.series.metrics import Kind
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX, is_own_queue, is_replay_exchange, is_tap_object
+from brokers.rabbitmq.policies.copies import is_policy_copy, parse_single_queue
+from brokers.rabbitmq.policies.vhost import is_temporary_policy
+from brokers.registry.connections import get_http_clients
+from brokers.registry.credentials import DecryptionError
+from brokers.registry.details import VhostDetail
+from brokers.registry.models import Broker
+
+_PREFIX: Final = "warren."
+# The first matching prefix applies.
+_PURPOSES: Final = {
+    "warren.safety.verify.": "Verifies that AMQP and the management API lead to the same broker.",
+    "warren.safety.": "Catches the messages that exceed their delivery limit during a read.",
+    "warren.probe.": "Carries the flow probe’s test message.",
+    "warren.load.": "Carries a load test’s messages.",
+    "warren.usage.": "Receives events for permission usage. Warren declares it again while the listener is enabled.",
+    "warren.tap.": "Receives copies of messages while someone is watching live.",
+}
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class OwnObject:
+    vhost: str
+    kind: str
+    name: str
+    purpose: str
+    problem: str = ""
+    # A running read or connection needs it, and removes it afterward.
+    is_in_use: bool = False
+    # The queue, if this policy removes a queue's delivery limit.
+    unlimited_queue: str = ""
+
+    def __str__(self) -> str:
+        # Anyone who can declare a queue chooses these names, and they can reach a terminal.
+        text = f"{self.kind.capitalize()} {self.name} in {self.vhost}: {self.purpose} {self.problem}".strip()
+        return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
+
+
+@dataclass(frozen=True, slots=True)
+class OwnObjects:
+    objects: list[OwnObject]
+    # Why the list may be incomplete.
+    caveat: str = ""
+    is_current: bool = True
+
+
+def fetch_own_objects(broker: Broker) -> OwnObjects:
+    """Query the broker with three requests that need no statistics. If that fails, use the last poll."""
+    describer = _Describer(broker)
+    rows = broker.objects_seen.filter(kind=Kind.VHOST, gone_ms=None).values_list("name", "detail")
+    vhosts = {name: msgspec.json.decode(bytes(detail) or b"{}", type=VhostDetail) for name, detail in rows}
+    reason = "Polling is paused."
+    if not broker.paused:
+        try:
+            objects = sorted(_fetch_from_broker(broker, describer))
+        except (BrokerError, DecryptionError) as error:
+            reason = str(error)
+        else:
+            closed = sorted(name for name, detail in vhosts.items() if detail.readable is False)
+            names = format_truncated_list(closed[:3], len(closed))
+            return OwnObjects(
+                objects, f"Not checked, because Warren has no permissions there: {names}." if closed else ""
+            )
+    objects = []
+    for detail in vhosts.values():
+        objects += describer.describe_policies(detail.policies or ())
+    named = broker.objects_seen.filter(kind__in=(Kind.QUEUE, Kind.EXCHANGE), name__startswith=_PREFIX, gone_ms=None)
+    for vhost, kind, name in named.values_list("vhost", "kind", "name"):
+        objects += describer.describe(vhost, kind, name)
+    return OwnObjects(sorted(objects), f"{reason} Any objects shown are from the last poll.", is_current=False)
+
+
+def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObject]:
+    clients = get_http_clients(broker)
+    # The short timeout comes first, so that a broker that is gone can be removed without a long wait.
+    yield from describer.describe_policies(Management(clients.endpoint, client=clients.management).list_policies())
+    management = Management(clients.endpoint, client=clients.patient)
+    for exchange in management.list_exchange_names():
+        yield from describer.describe(exchange.vhost, "exchange", exchange.name)
+    for queue in management.search_queues(_PREFIX):
+        for found in describer.describe(queue.vhost, "queue", queue.name):
+            yield replace(found, is_in_use=found.is_in_use or bool(queue.exclusive))
+
+
+class _Describer:
+    def __init__(self, broker: Broker) -> None:
+        self._copies = {(row.vhost, row.queue): row for row in PolicyCopy.objects.filter(broker=broker)}
+        self._holds = list(QueueHold.objects.filter(broker=broker).exclude(policy=""))
+        self._rules = list(broker.auto_scan_rules.all())
+
+    def describe(self, vhost: str, kind: str, name: str) -> Iterator[OwnObject]:
+        """Yield a queue or exchange if it is Warren's."""
+        if kind == "exchange" and is_replay_exchange(name):
+            queue = name.removeprefix(REPLAY_EXCHANGE_PREFIX)
+            yield OwnObject(vhost, kind, name, f"Keeps the routing keys of messages that are replayed to {queue}.")
+        elif is_tap_object(name) or (kind == "queue" and is_own_queue(name)):
+            purpose = next(text for prefix, text in _PURPOSES.items() if name.startswith(prefix))
+            yield self._add_read(OwnObject(vhost, kind, name, purpose))
+
+    def describe_policies(self, policies: Iterable[Policy]) -> Iterator[OwnObject]:
+        for policy in policies:
+            queue = parse_single_queue(policy.pattern)
+            if is_policy_copy(policy.name, policy.pattern):
+                yield self._describe_copy(policy, queue)
+            elif is_temporary_policy(policy.name):
+                purpose = f"Protects the messages in {queue or 'a queue'} during a read."
+                yield self._add_read(OwnObject(policy.vhost, "policy", policy.name, purpose))
+
+    def _describe_copy(self, policy: Policy, queue: str) -> OwnObject:
+        row = self._copies.get((policy.vhost, queue), PolicyCopy())
+        if row.is_kept:
+            reason = "because an interrupted read may have pushed messages over it"
+        elif any(rule.matches(policy.vhost, queue) for rule in self._rules):
+            reason = "so that Warren can follow the queue"
+        else:
+            reason = "which this Warren doesn’t follow. Any waiting messages may be over the limit"
+        purpose = f"Removes the delivery limit of {queue}, {reason}."
+        problem = row.detail if row.problem else ""
+        return OwnObject(policy.vhost, "policy", policy.name, purpose, problem, unlimited_queue=queue)
+
+    def _add_read(self, found: OwnObject) -> OwnObject:
+        for row in self._holds:
+            if row.vhost == found.vhost and (found.name == row.safety_queue or found.name.startswith(row.policy)):
+                problem = describe_stranded_messages(row) if row.stranded and found.kind == "queue" else ""
+                return replace(found, problem=problem, is_in_use=row.claimed_until_ms > clock.now_ms())
+        return found
