@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
 
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
@@ -165,7 +164,6 @@ def choose_prometheus_urls(
     return reached, failed
 
 
-@lru_cache(maxsize=256)
 def _get_product_and_version(overview: Overview) -> tuple[str, str]:
     if overview.lavinmq_version:
         return "LavinMQ", overview.lavinmq_version

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final
 
 # Commercial builds can have a prefix, as in "tanzu+rabbitmq.v4.3.6".
 _VERSION: Final = re.compile(r"(?:[a-z-]+\+rabbitmq\.v)?(\d{1,9})(?:\.(\d{1,9}))?(?:\.(\d{1,9}))?")
 
 
+@lru_cache(maxsize=256)
 def parse_version_numbers(version: str) -> tuple[int, ...]:
     """Return (4, 3, 0) for "4.3.0-rc.1", or () if the version is unknown."""
     match = _VERSION.match(version)
