@@ -3,6 +3,7 @@
 import json
 import shlex
 import time
+from itertools import islice
 
 import pytest
 from django.utils.module_loading import import_string
@@ -102,7 +103,7 @@ def test_ignored_update_is_reverted_and_stops_scans(incident, monkeypatch):
     for _ in range(2):
         sync(incident)
     assert AuditEntry.objects.filter(action="policy_copy.update").get().outcome == "failed"
-    assert "reverted" in incident.post(f"{incident.api_url}/limit-policy").json()["detail"]
+    assert "reverted" in incident.post(f"{incident.api_url}/limit-policy", expected_messages=COUNT).json()["detail"]
     assert fetch_settings(incident) == before
     assert "stopped reading" in incident.list_problems()[0].detail
     incident.run_due_scans(clock.DAY_MS)
@@ -126,7 +127,7 @@ def test_copy_is_removed_only_if_unused(incident, clock):
     incident.rule.delete()
     assert not is_removed()
     with incident.connection.channel() as channel:
-        tags = [channel.basic_get("dead")[0].delivery_tag for _ in range(COUNT)]
+        tags = [method.delivery_tag for method, _, _ in islice(channel.consume("dead"), COUNT)]
         incident.published["dead"] = 0
         incident.poll()
         assert not is_removed()
