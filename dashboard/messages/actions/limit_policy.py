@@ -61,7 +61,7 @@ def apply_limit_policy(
         "removable_ms": 0 if is_followed else clock.now_ms() + clock.HOUR_MS,
         "problem": "",
     }
-    PolicyCopy.objects.update_or_create(state, **place)
+    PolicyCopy.objects.update_or_create(state, broker=broker, vhost=vhost, queue=queue)
     # A queue that the limit blocked is due again.
     AutoScanQueue.objects.filter(**place).update(fingerprint="", has_qualified=False, reason="", remedy="")
     CollectedQueue.objects.filter(**place).update(attempted_ms=0)
