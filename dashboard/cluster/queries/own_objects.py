@@ -62,13 +62,13 @@ class OwnObjects:
     is_current: bool = True
 
 
-def fetch_own_objects(broker: Broker) -> OwnObjects:
+def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObjects:
     """Query the broker with three requests that need no statistics. If that fails, use the last poll."""
     describer = _Describer(broker)
     rows = broker.objects_seen.filter(kind=Kind.VHOST, gone_ms=None).values_list("name", "detail")
     vhosts = {name: msgspec.json.decode(bytes(detail) or b"{}", type=VhostDetail) for name, detail in rows}
-    reason = "Polling is paused."
-    if not broker.paused:
+    reason = "Polling is paused." if broker.paused else "The broker is unavailable."
+    if is_reachable and not broker.paused:
         try:
             objects = sorted(_fetch_from_broker(broker, describer))
         except (BrokerError, DecryptionError) as error:

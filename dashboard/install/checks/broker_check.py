@@ -24,6 +24,8 @@ def check_brokers() -> Iterator[Finding]:
 
     Raises DatabaseError if the list of brokers can't be loaded.
     """
+    for paused in Broker.objects.filter(paused=True).order_by("name"):
+        yield from _list_own_objects(paused, is_reachable=False)
     polled = list(Broker.objects.filter(paused=False).order_by("name"))
     if not polled:
         yield Finding(
@@ -42,12 +44,13 @@ def check_brokers() -> Iterator[Finding]:
         by_name = {broker.name: broker for broker in polled}
         for finding in pool.map(_check_broker, endpoints, endpoints.values()):
             yield finding
-            if not finding.remedy:
-                yield from _list_own_objects(by_name[finding.subject])
+            yield from _list_own_objects(by_name[finding.subject], is_reachable=not finding.remedy)
 
 
-def _list_own_objects(broker: Broker) -> Iterator[Finding]:
-    listed = fetch_own_objects(broker)
+def _list_own_objects(broker: Broker, *, is_reachable: bool) -> Iterator[Finding]:
+    listed = fetch_own_objects(broker, is_reachable=is_reachable)
+    if not is_reachable and not listed.objects:
+        return
     subject = f"Warren's objects on {broker.name}"
     remedy = f"Review or remove it under Settings > Brokers > {broker.name} > Warren's objects."
     for one in listed.objects:
