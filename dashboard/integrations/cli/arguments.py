@@ -94,7 +94,11 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
     for reading in (peek, export):
         _add_object_name_arguments(reading, "queue")
         reading.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
-        reading.add_argument("--allow-policy", action="store_true", help=f"{_ALLOW_POLICY} while reading")
+        reading.add_argument(
+            "--allow-policy",
+            action="store_true",
+            help=f"{_ALLOW_POLICY} while reading; on an untested RabbitMQ, messages over the limit are then archived",
+        )
         reading.add_argument(
             "--take",
             action="store_true",

@@ -162,7 +162,7 @@ def peek_via_gateway(
         raise ActionRefusedError(
             f'{wording.title} {wording.detail} To allow the policy, add "allow_policy": true to the request body.'
         )
-    if plan.method is PeekMethod.ARCHIVE:
+    if plan.method is PeekMethod.ARCHIVE or plan.may_archive_all:
         raise ActionRefusedError(
             f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
             "Move them to the archive on the queue's page in Warren instead."

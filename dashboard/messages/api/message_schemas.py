@@ -28,7 +28,10 @@ MAX_ARCHIVE_COUNT = 10_000
 MOST_PUBLISHED = 1000
 # Archive listings omit bodies larger than this many bytes.
 MOST_IN_A_LIST = 256 << 10
-ALLOW_POLICY = "Allow a temporary policy that raises a quorum queue's delivery limit while its messages are read."
+ALLOW_POLICY = (
+    "Allow a temporary policy that raises a quorum queue's delivery limit while its messages are read. On an untested "
+    "RabbitMQ version, such a peek moves the messages over the limit to the archive."
+)
 ALLOW_POLICY_HINT = "To allow the policy, set allow_policy to true."
 TextOrBytes = str | dict[str, str]
 _TEXT = 'Text that is not valid UTF-8 is returned as `{"base64": "…"}`.'
