@@ -64,6 +64,8 @@ class QueueInfo:
     overview: Overview = field(default_factory=Overview)
     record: Queue = field(default_factory=Queue)
     policies: VhostPolicies = field(default_factory=lambda: VhostPolicies((), ()))
+    # Whether a read's policy hides the queue's own, so that `policy` is only predicted.
+    has_temporary_policy: bool = False
 
     @property
     def consumer_timeout_s(self) -> int:
@@ -110,7 +112,12 @@ def fetch_reported_queue_info(
     overview = sibling.overview if sibling else _get_api_as_monitoring_user(broker).fetch_overview()
     management, reported = fetch_as_either_user(broker, lambda api: _fetch_queue(api, vhost, queue))
     policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
-    applied = _fetch_applied_policy(management, reported)
+    applied = None
+    if reported.type == "quorum" and reported.state not in STOPPED_STATES:
+        applied = management.fetch_applied_policy(vhost, queue)
+    is_hidden = applied is not None and is_temporary_policy(applied.policy)
+    if is_hidden:
+        applied = None
     if applied and applied.policy and not policies.get_policy(applied.policy):
         policies = VhostPolicies.fetch(management, vhost, policies.version)
         if not policies.get_policy(applied.policy):
@@ -129,15 +136,7 @@ def fetch_reported_queue_info(
         facts = replace(facts, sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies))
     size = _compute_mean_size(record)
     node = record.leader or record.node
-    return QueueInfo(facts, node, policies.get_policy(record.policy), size, overview, record, policies)
-
-
-def _fetch_applied_policy(management: Management, queue: Queue) -> Queue | None:
-    """Return None unless this is a running quorum queue whose own policy isn't hidden by a temporary one."""
-    if queue.type != "quorum" or queue.state in STOPPED_STATES:
-        return None
-    applied = management.fetch_applied_policy(queue.vhost, queue.name)
-    return None if is_temporary_policy(applied.policy) else applied
+    return QueueInfo(facts, node, policies.get_policy(record.policy), size, overview, record, policies, is_hidden)
 
 
 def build_queue_properties(record: Queue, version: str, max_count: int, *, is_capped: bool) -> QueueProperties:

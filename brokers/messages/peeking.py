@@ -34,6 +34,7 @@ from brokers.messages.read_decision import (
     apply_temporary_policy,
     decide_from_info,
     decide_read,
+    protect_requeue,
     refresh_queue_counts,
 )
 from brokers.messages.reader import WINDOW, Reader
@@ -203,6 +204,7 @@ class _PeekRun:
                 self._read_messages(reader, began, before, is_canceled)
         finally:
             if self.connection.error is None:
+                protect_requeue(self.hold, self.info, self.report.plan)
                 if reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE):
                     self.hold.end_read()
                 self.connection.process_events()

@@ -11,7 +11,7 @@ import msgspec
 
 from brokers.core import clock
 from brokers.messages.facts import get_api_as_management_user
-from brokers.rabbitmq.errors import ErrorKind, ResponseError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.management.urls import quote_path_segment
@@ -42,11 +42,11 @@ def delete_policy(broker: Broker, policy: Policy) -> None:
 
 
 def replace_policy(broker: Broker, queue: str, old: Policy, new: Policy) -> None:
-    """Update the policy that applies to a queue. If RabbitMQ ignores the update, restore the policy and raise."""
+    """Update the policy that applies to a queue. Unless RabbitMQ confirms the update, restore the policy and raise."""
     save_policy(broker, new)
     try:
         verify_policy(broker, queue, new, lifts_limit=False)
-    except PolicyIgnoredError:
+    except BrokerError:
         save_policy(broker, old)
         raise
 

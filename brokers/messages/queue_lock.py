@@ -85,6 +85,7 @@ class QueueLock:
         self._must_keep_limit = bool(row.policy and row.interruptions)
         # Whether RabbitMQ may have sent messages that this lock's holder hasn't acked or requeued.
         self.holds_messages = False
+        self.read_began_at = clock.monotonic()
 
     @property
     def interruptions(self) -> int:
@@ -94,6 +95,7 @@ class QueueLock:
     def begin_read(self) -> Iterator[None]:
         """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`."""
         self.holds_messages = True
+        self.read_began_at = clock.monotonic()
         self._row.interruptions += 1
         if self._row.policy:
             # The cleanup after a crash needs to know.
@@ -175,7 +177,7 @@ class QueueLock:
         """Create a temporary policy that prevents message loss during a read, if `guard` calls for one.
 
         The new policy is based on the one that applies according to `info`. Return False if the broker refuses or
-        ignores it, or if an earlier temporary policy of the other kind must stay.
+        ignores it, or if an earlier read's raised limit must stay.
 
         Raises BrokerError, or QueueBusyError if the lock was lost.
         """
@@ -183,12 +185,13 @@ class QueueLock:
             return True
         row = self._row
         needs_queue = guard is CrashProtection.SAFETY_QUEUE
-        if not row.policy:
-            token = secrets.token_hex(4)
-            row.policy = f"{GUARD_NAME}{token}"
-            row.safety_queue = f"warren.safety.{token}" if needs_queue else ""
-        elif needs_queue and (self._must_keep_limit or not row.safety_queue):
+        if needs_queue and self._must_keep_limit:
             return False
+        token = secrets.token_hex(4)
+        row.policy = row.policy or f"{GUARD_NAME}{token}"
+        if needs_queue:
+            row.safety_queue = row.safety_queue or f"warren.safety.{token}"
+        self._policy = None
         if row.guard_problem == _AWAITING_REQUEUE:
             # If this read is interrupted too, the wait for a requeue starts again.
             row.guard_problem = ""

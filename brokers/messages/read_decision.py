@@ -6,6 +6,7 @@ that nobody requested checks `ReadDecision.is_harmless` or `is_free` first.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -31,8 +32,13 @@ from brokers.messages.queue_counts import (
 )
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
+logger = logging.getLogger(__name__)
+
+# A read that takes longer checks the queue's policies again before it requeues.
+_TRUSTED_S = 1.0
 # Up to this many messages are read one at a time, to avoid setting a policy on the broker.
 _FEW = 100
 # The management API counts messages with a delay of up to 10 s.
@@ -103,6 +109,28 @@ def apply_temporary_policy(
         return info, plan
     info = replace(info, facts=replace(info.facts, may_write_policies=False, has_policy_failed=True))
     return info, plan_of(info.facts)
+
+
+def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: PeekPlan) -> None:
+    """Call this before requeuing. If a policy change has lowered the delivery limit during the read, protect again."""
+    if info.facts.queue_type != "quorum" or clock.monotonic() - hold.read_began_at < _TRUSTED_S:
+        return
+    try:
+        now = facts.fetch_reported_queue_info(hold.broker, info.record.vhost, info.record.name, 1)
+        limit = now.facts.delivery_limit
+        if plan.guard in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE}:
+            is_safe = now.has_temporary_policy and now.policies == info.policies
+        else:
+            is_safe = info.facts.delivery_limit is not None and (limit or 0) >= info.facts.delivery_limit
+        if is_safe or limit is None:
+            return
+        if plan.guard is CrashProtection.RAISED_LIMIT and not now.facts.limit_fixed:
+            hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, now)
+        elif replace(now.facts, consumers=info.facts.consumers).may_redirect_dead_letters:
+            hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, now)
+    except (BrokerError, queue_lock.QueueBusyError) as error:
+        # Giving up would requeue the messages too.
+        logger.warning("Could not check the delivery limit of %s again: %s", info.record.name, error.detail)
 
 
 def decide_read(broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True) -> ReadDecision:

@@ -23,6 +23,7 @@ from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, S
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
 from brokers.messages.peek_report import PeekedMessage, PeekReport, build_peeked_message
 from brokers.messages.queue_counts import wait_for_requeue
+from brokers.messages.read_decision import protect_requeue
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -156,13 +157,15 @@ class _Read:
         channel.set_prefetch(ready)
         with hold.begin_read():
             tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
+        plan = build_peek_plan(info.facts)
         try:
             self._receive(connection, channel, hold, max_size)
-            if len(self.messages) == ready and build_peek_plan(info.facts).give_back is RequeueMethod.NACK:
-                channel.cancel_consumer(tag)
-                channel.requeue(self.messages[-1].tag, multiple=True)
         finally:
             if connection.error is None:
+                protect_requeue(hold, info, plan)
+                if len(self.messages) == ready and plan.give_back is RequeueMethod.NACK and channel.error is None:
+                    channel.cancel_consumer(tag)
+                    channel.requeue(self.messages[-1].tag, multiple=True)
                 channel.close()
                 hold.end_read()
                 wait_for_requeue(connection, self._queue, ready)

@@ -36,7 +36,7 @@ UNKNOWN_MEMORY: Final = Obstacle(
 LOW_MEMORY: Final = Obstacle("The broker is low on memory.", _RETRIES)
 FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Scan the queue manually to see the error.")
 INTERRUPTED: Final = Obstacle(
-    "Two reads in a row lost their connection, and each attempt counts as a delivery.",
+    "Two reads in a row lost their connection while receiving messages.",
     "Scan the queue manually to see the error. Warren resumes after a read succeeds.",
 )
 FORBIDDEN: Final = Obstacle(

@@ -29,6 +29,7 @@ class Migration(migrations.Migration):
                 ("queue", models.CharField(max_length=255)),
                 ("source", models.TextField(default="")),
                 ("settings", models.JSONField(null=True)),
+                ("current_ms", models.BigIntegerField(default=0)),
                 ("rejected", models.JSONField(null=True)),
                 ("is_kept", models.BooleanField(default=False)),
                 ("removable_ms", models.BigIntegerField(null=True)),

@@ -24,6 +24,7 @@ class PolicyCopy(models.Model):
     # The copied policy and its settings when the copy was last known to be current. Only such a copy is updated.
     source = models.TextField(default="")
     settings = models.JSONField(null=True)
+    current_ms = models.BigIntegerField(default=0)
     # The settings of an update that RabbitMQ didn't apply. It is not repeated.
     rejected = models.JSONField(null=True)
     # Whether it protects the messages of an interrupted read.

@@ -103,10 +103,9 @@ class QueueReplayAttempt(ReplayAttempt):
                     )
                 self._has_read = True
                 return self._replay_locked_queue(source, reading, publishing)
-        except BrokerError:
+        except BrokerError as error:
             self._broke_at = clock.monotonic()
-            # RabbitMQ also counts a delivery that it fails to send.
-            if source is not None and (source.read_count or source.hold.holds_messages):
+            if source is not None and source.has_cost_deliveries(error):
                 self.failed_reads += 1
             with edit_state(running, durable=True) as state:
                 state.has_lost_connection = True

@@ -21,7 +21,7 @@ from brokers.messages.peek_planning import (
     RequeueMethod,
     can_requeue_safely,
 )
-from brokers.messages.read_decision import apply_temporary_policy, decide_from_info
+from brokers.messages.read_decision import apply_temporary_policy, decide_from_info, protect_requeue
 from brokers.messages.reader import Reader
 from brokers.messages.replay.archive_target import ArchiveTarget
 from brokers.messages.replay.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMessage, SourceMessage
@@ -30,7 +30,7 @@ from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.wire import wait_for_io
-from brokers.rabbitmq.errors import ErrorKind, UnreachableError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, UnreachableError
 from brokers.registry.models import Broker
 
 # The time limit for reading extra messages just to preserve their order.
@@ -96,6 +96,11 @@ class QueueSource:
         if self._reader is None:
             raise RuntimeError("The source was not opened.")
         return self._reader
+
+    def has_cost_deliveries(self, error: BrokerError) -> bool:
+        """Return whether an attempt that failed was sent messages. RabbitMQ also counts those that never arrive."""
+        is_unanswered = self._reader is None and error.kind is ErrorKind.TOO_SLOW
+        return bool(self.read_count) or (self.hold.holds_messages and not is_unanswered)
 
     @property
     def prefetch_count(self) -> int:
@@ -237,6 +242,8 @@ class QueueSource:
             self._hold_or_archive_messages(consumer, messages, NOT_SENT)
         self._read_previously_requeued_messages()
         self.kept = self.reader.held_count
+        if self.kept and self.reader.connection.error is None:
+            protect_requeue(self.hold, self.info, self.plan)
         if self.reader.requeue_held_messages(by_closing=self.must_requeue_by_closing_channel):
             self.hold.end_read()
 

@@ -59,6 +59,7 @@ def apply_limit_policy(
         "settings": get_copied_settings(plan.policy),
         # This leaves the user time to add a rule for an empty queue.
         "removable_ms": 0 if is_followed else clock.now_ms() + clock.HOUR_MS,
+        "current_ms": clock.now_ms(),
         "problem": "",
     }
     PolicyCopy.objects.update_or_create(state, broker=broker, vhost=vhost, queue=queue)

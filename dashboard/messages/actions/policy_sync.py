@@ -22,6 +22,7 @@ from brokers.messages.limit_policy import describe_outdated_copy
 from brokers.messages.models import CopyProblem, PolicyCopy
 from brokers.messages.peek_planning import STOPPED_STATES, compute_delivery_limit
 from brokers.messages.protective_policies import (
+    PolicyIgnoredError,
     delete_policy,
     replace_policy,
     save_policy,
@@ -32,7 +33,7 @@ from brokers.messages.unacked import STATS_LAG_S
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.errors import NotFoundError, ResponseError, ServerSideError, UnreachableError
+from brokers.rabbitmq.errors import NotFoundError, ResponseError, UnreachableError
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.copies import (
     get_copied_settings,
@@ -51,6 +52,10 @@ from dashboard.accounts.models import AuditEntry
 
 logger = logging.getLogger(__name__)
 
+# A change is applied only if the copy was current this recently. A queue can outgrow a limit that it never got.
+_RECENT_MS: Final = 600_000
+# That time is rounded down to this step, to save writes.
+_STEP_MS: Final = 120_000
 _EMPTY: Final = "The queue is empty, and Warren doesn’t follow it."
 
 
@@ -148,8 +153,8 @@ class _CopySync:
         if not problem and row.is_kept and self._counts and self._counts[1] > 0:
             problem = CopyProblem.CONSUMERS
             detail = (
-                f"A read was interrupted, so the policy {self._copy.name} stays until the queue is empty. Until then, "
-                "the queue’s consumers can retry a failing message forever."
+                f"An interrupted read may have pushed messages over the limit, so Warren set {self._copy.name}. "
+                "While it exists, the queue’s consumers can retry a failing message forever."
             )
         if problem != row.problem:
             AutoScanQueue.objects.filter(broker=self._broker, vhost=row.vhost, queue=row.queue).update(fingerprint="")
@@ -163,7 +168,7 @@ class _CopySync:
         source = next(iter(predict_sources(self._originals, copy, row.source)), None)
         is_current = get_copied_settings(copy) == get_copied_settings(source) == row.settings
         if is_current and (source is None or source.priority < copy.priority):
-            self._save(source=source.name if source else "", rejected=None)
+            self._save_as_current(source)
             return "", ""
         try:
             _, queue = facts.fetch_as_either_user(
@@ -193,7 +198,7 @@ class _CopySync:
         settings = get_copied_settings(source)
         if settings != get_copied_settings(self._copy):
             outdated = describe_outdated_copy(self._copy, source)
-            if reason := self._find_reason_to_ask(sources):
+            if settings != row.rejected and (reason := self._find_reason_to_ask(sources)):
                 return CopyProblem.OUTDATED, f"{outdated} {reason}"
             if settings == row.rejected or not self._try_update(settings, is_applied=is_applied):
                 self._save(rejected=settings)
@@ -201,15 +206,22 @@ class _CopySync:
                     "RabbitMQ did not apply the update, so Warren restored the policy and stopped reading the queue."
                 )
                 return CopyProblem.NOT_APPLIED, f"{outdated} {reason}"
-        self._save(source=source.name if source else "", settings=settings, rejected=None)
+        self._save_as_current(source)
         return "", ""
 
+    def _save_as_current(self, source: Policy | None) -> None:
+        name = source.name if source else ""
+        current_ms = clock.now_ms() // _STEP_MS * _STEP_MS
+        self._save(source=name, settings=get_copied_settings(source), current_ms=current_ms, rejected=None)
+
     def _find_reason_to_ask(self, sources: list[Policy]) -> str:
-        if get_copied_settings(self._copy) != self._row.settings:
-            return "Warren didn’t see this change happen, and applying it now could delete waiting messages."
+        if not self._run.can_set_policies:
+            return "Warren’s management user lacks the policymaker tag."
         if len(sources) > 1:
             return f"RabbitMQ could also apply {sources[1].name}, which has the same priority."
-        return "" if self._run.can_set_policies else "Warren’s management user lacks the policymaker tag."
+        if get_copied_settings(self._copy) != self._row.settings or clock.now_ms() - self._row.current_ms > _RECENT_MS:
+            return "Warren didn’t see this change happen, so the old settings apply until you confirm the update."
+        return ""
 
     def _try_update(self, settings: dict[str, Any], *, is_applied: bool) -> bool:
         copy = self._copy
@@ -225,9 +237,7 @@ class _CopySync:
                     save_policy(self._broker, updated)
                 done.record_change(copy.keys, updated.keys)
                 done.detail = f"Copied the current policy of {self._row.queue}."
-        except ServerSideError:
-            raise
-        except ResponseError as error:
+        except PolicyIgnoredError as error:
             logger.warning("Could not update %s on %s: %s", copy.name, self._broker.name, error.detail)
             return False
         return True

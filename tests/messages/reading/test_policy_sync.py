@@ -168,3 +168,12 @@ def test_temporary_policy_follows_changes_during_a_long_read(incident, clock):
         applied = max(incident.fetch_policies().values(), key=lambda policy: policy["priority"])
         assert applied["definition"] == {"message-ttl": 9_000_000, "delivery-limit": 1_000_000}
     assert set(incident.fetch_policies()) == {"defaults", "top"}
+
+
+def test_change_during_downtime_is_not_applied_unseen(incident, clock):
+    save_copy(incident)
+    incident.set_policy("defaults", {"max-length": 5})
+    clock.advance(3600)
+    sync(incident)
+    assert [one.title for one in incident.list_problems()] == ["Warren’s policy is outdated"]
+    incident.assert_intact("dead")

@@ -5,6 +5,7 @@ import pytest
 from brokers.core import clock
 from brokers.messages import requeue_rules, safety_net
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.peeking import peek_queue
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.policies import policy as policy_table
@@ -85,3 +86,22 @@ def test_peek_on_an_untested_version_archives_only_after_saying_so(incident, mon
     incident.published["dead"] = 5
     incident.wait_until_ready("dead")
     assert set(incident.fetch_policies()) == {"defaults"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_permanent"), [("policies", False), ("operator-policies", False), ("policies", True)]
+)
+def test_limit_that_returns_during_a_read_destroys_nothing(incident, clock, kind, is_permanent):
+    if incident.server.release < (4, 3):
+        pytest.skip("Messages arrive over the limit only on 4.3 and later.")
+    if is_permanent:
+        incident.post(f"{incident.api_url}/limit-policy")
+
+    def restore_limit(message):
+        if message.position == COUNT:
+            incident.set_policy("top", {"delivery-limit": 20}, priority=500, kind=kind)
+            clock.advance(2)
+
+    report = peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
+    assert report.archived == ArchivedMessage.objects.count() == COUNT - incident.count("dead")[0]
+    assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
