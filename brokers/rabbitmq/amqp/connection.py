@@ -40,14 +40,17 @@ _ABILITIES = (
 )
 
 
-def connect(address: Address, name: str, timeout: float = 10.0, *, heartbeat_s: int = _HEARTBEAT_S) -> Connection:
-    """Open an AMQP connection and sign in. RabbitMQ lists the connection under `name`.
+def connect(
+    address: Address, name: str, timeout: float = 10.0, *, heartbeat_s: int = _HEARTBEAT_S, properties: Table = ()
+) -> Connection:
+    """Open an AMQP connection and sign in. RabbitMQ lists the connection under `name`, with its `properties`.
 
     Raises UnverifiedBrokerError if Warren can't confirm that the AMQP listener and the management API belong to the
     same broker. Raises UnreachableError if the listener or the API is unreachable, and BrokerError for other failures.
     """
     connection = open_unauthenticated_connection(address, timeout)
     connection.longest_heartbeat_s = heartbeat_s
+    connection.extra_properties = properties
     try:
         connection.open(name)
     except BaseException:
@@ -67,6 +70,7 @@ class Connection(FrameTransport):
     def __init__(self, sock: socket.socket, address: Address, timeout: float) -> None:
         super().__init__(sock, address.host_and_port, timeout)
         self.longest_heartbeat_s = _HEARTBEAT_S
+        self.extra_properties: Table = ()
         self._address = address
         # Set once the connection is open, if its token must be renewed.
         self._tokens: TokenCache | None = None
@@ -175,7 +179,7 @@ class Connection(FrameTransport):
             f.build_method_frame(
                 0,
                 f.CONNECTION_START_OK,
-                f.encode_longstr(encode_table(_build_client_properties(name, nonce))) + sign_in,
+                f.encode_longstr(encode_table(_build_client_properties(name, nonce) + self.extra_properties)) + sign_in,
             )
         )
         try:

@@ -266,6 +266,11 @@ class Management(BaseManagement):
             ["connections"], ConnectionInfo, {"columns": "name,user_provided_name,client_properties,connected_at"}
         )
 
+    def list_vhost_connections(self, vhost: str) -> list[ConnectionInfo]:
+        """Return a vhost's connections, with only their client properties."""
+        query = {"columns": "client_properties"}
+        return self._fetch_list(["vhosts", vhost, "connections"], ConnectionInfo, query, vhost=vhost)
+
     def list_connection_summaries(self) -> list[ConnectionInfo]:
         """Return all connections with only their user, client, host, state and start time."""
         columns = (

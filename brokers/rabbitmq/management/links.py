@@ -66,6 +66,8 @@ class Link:
     changed_at: str = ""
     # The vhost, kind and name of the target and of a source queue. A URI with a host can also refer to this broker.
     endpoints: tuple[tuple[str, str, str], ...] = ()
+    # The vhost and name of the queue that a shovel reads, on whichever broker.
+    source_queue: tuple[str, str] | None = None
 
     @property
     def local_queue_or_exchange(self) -> tuple[str, str] | None:
@@ -168,7 +170,18 @@ def _build_shovel_link(shovel: ShovelInfo, value: dict[str, Any]) -> Link:
         remaining=shovel.remaining if isinstance(shovel.remaining, int) else None,
         changed_at=str(shovel.timestamp or ""),
         endpoints=tuple(endpoints),
+        source_queue=_find_source_queue(uris[0], *source, shovel.vhost),
     )
+
+
+def _find_source_queue(uri: str, kind: str, name: str, shovel_vhost: str) -> tuple[str, str] | None:
+    if kind == "queue":
+        return _get_uri_vhost(uri), name
+    if kind == "exchange" or not name:
+        return None
+    # AMQP 1.0 has the vhost in the URI's query, which a shovel's status may omit.
+    vhost = re.search(r"hostname=vhost:([^&]+)", unquote(uri))
+    return vhost[1] if vhost else shovel_vhost, unquote(re.sub(r"^/(queues?|amq/queue)/", "", name))
 
 
 def _get_shovel_source_or_target(shovel: ShovelInfo, side: str, value: dict[str, Any]) -> tuple[str, str]:

@@ -40,6 +40,7 @@ class MessageStats(ApiStruct, frozen=True, kw_only=True):
     deliver_get: Count | None = None
     get: Count | None = None
     get_no_ack: Count | None = None
+    get_empty: Count | None = None
     ack: Count | None = None
     redeliver: Count | None = None
     return_unroutable: Count | None = None
