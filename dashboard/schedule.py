@@ -214,6 +214,16 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
+        name="brokers.auto_scans.tasks.check_collected_queues",
+        label="Collected queue check",
+        run="brokers.messages.auto_scans.collecting.monitor.check_collected_queues",
+        interval_s=20,
+        limit_s=300,
+        brokers="brokers.messages.auto_scans.due_check.list_brokers_with_collected_queues",
+        threads=4,
+        queue=QUEUE,
+    ),
+    PeriodicTask(
         name="brokers.probe.tasks.probe_due",
         label="Scheduled flow probe",
         run="brokers.cluster.probe.services.run_scheduled_probe",

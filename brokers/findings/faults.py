@@ -18,6 +18,7 @@ ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
 FAILURE_PREFIX = "failure."
 SCANS_STOPPED = "scans_stopped"
 COLLECTING_STOPPED = "collecting_stopped"
+SHORTER_RETENTION = "shorter_retention"
 POLICY_COPY = "policy_copy"
 STRANDED = "stranded_messages"
 ACCESS_REFUSED = "permissions.refused_after_change"
@@ -71,7 +72,7 @@ class ProblemIdentity(NamedTuple):
         return (
             self.kind == "queue"
             and not self.is_failure_group
-            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, POLICY_COPY, STRANDED}
+            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, SHORTER_RETENTION, POLICY_COPY, STRANDED}
         )
 
 

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from typing import Final
 
-from django.db.models import Q, QuerySet
+from django.db import transaction
+from django.db.models import F, Q, QuerySet
 
 from brokers.core import clock
+from brokers.core.large_tables import match_ids
 from brokers.messages.archive.place_field import match_place_unindexed
-from brokers.messages.archive.segments import can_decrypt
+from brokers.messages.archive.segments import can_decrypt, lock_keys
 from brokers.messages.archive.space import load_settings
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Place
 
 # Restored messages don't expire for this long. They may be what the restore was for.
 RESTORE_GRACE_DAYS: Final = 7
+_WAITING: Final = (Place.HERE, Place.LEAVING)
+_BATCH: Final = 900
 
 
 def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
@@ -26,6 +30,29 @@ def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
 
 def get_messages_past_ttl() -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(match_place_unindexed(Place.HERE), expires_ms__lte=clock.now_ms())
+
+
+def get_waiting_messages(broker_id: int, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
+    return ArchivedMessage.objects.filter(broker=broker_id, vhost=vhost, queue=queue, place__in=_WAITING)
+
+
+def extend_ttl(messages: QuerySet[ArchivedMessage], ttl_ms: int | None) -> None:
+    is_shorter = Q(expires_ms__isnull=False) if ttl_ms is None else Q(expires_ms__lt=F("archived_ms") + ttl_ms)
+    set_ttl(messages.filter(is_shorter), ttl_ms)
+
+
+def set_ttl(messages: QuerySet[ArchivedMessage], ttl_ms: int | None) -> int:
+    """Change the TTL of one queue's messages in small transactions, and return how many there were."""
+    ids = list(messages.values_list("pk", flat=True))
+    # Once a message has left, `expires_ms` means something else.
+    is_waiting = match_place_unindexed(Place.HERE) | match_place_unindexed(Place.LEAVING)
+    for first in range(0, len(ids), _BATCH):
+        rows = ArchivedMessage.objects.filter(match_ids(ids[first : first + _BATCH]), is_waiting)
+        with transaction.atomic():
+            for queue in rows.values_list("broker_id", "vhost", "queue")[:1]:
+                lock_keys(*queue)
+            rows.update(expires_ms=None if ttl_ms is None else F("archived_ms") + ttl_ms)
+    return len(ids)
 
 
 def count_overdue_messages() -> int:

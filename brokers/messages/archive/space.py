@@ -75,6 +75,19 @@ def require_archive_space() -> int:
     )
 
 
+def describe_largest_queue(visible: tuple[int, str] | None = None) -> str:
+    """Name the queue that uses the most archive space, unless it is outside the `visible` broker ID and vhost."""
+    segments = ArchiveSegment.objects.filter(job_id=None)
+    queues = segments.values_list("key__broker", "key__broker__name", "key__vhost", "key__queue")
+    largest = queues.annotate(size=Sum("stored_bytes") + Sum("count") * ROW_BYTES).order_by("-size").first()
+    if largest is None:
+        return ""
+    broker_id, broker, vhost, queue, _ = largest
+    if visible and visible != (broker_id, vhost):
+        return "A queue in another vhost uses the most archive space. Settings › Messages names it."
+    return f"The queue {queue} ({broker}, vhost {vhost}) uses the most archive space."
+
+
 def count_messages_by_queue(broker_id: int) -> Counter[tuple[str, str]]:
     """Count the archived messages per (vhost, queue), including those being sent, without reading a row for each."""
     counts: Counter[tuple[str, str]] = Counter()

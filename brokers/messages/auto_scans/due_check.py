@@ -29,3 +29,8 @@ def list_collecting_broker_ids(now_ms: int) -> list[int]:
     rules = AutoScanRule.objects.filter(mode=FollowMode.COLLECT, broker__paused=False)
     due = rules.exclude(broker__auto_scan_schedule__collect_due_ms__range=resting)
     return sorted(set(due.values_list("broker_id", flat=True)))
+
+
+def list_brokers_with_collected_queues(_now_ms: int) -> list[int]:
+    rows = CollectedQueue.objects.filter(rule__mode=FollowMode.COLLECT, broker__paused=False)
+    return sorted(set(rows.values_list("broker_id", flat=True)))

@@ -64,6 +64,8 @@ class AutoScanSchedule(models.Model):
     broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="auto_scan_schedule")
     due_ms = models.BigIntegerField(default=0)
     collect_due_ms = models.BigIntegerField(default=0, db_default=0)
+    # The IDs of the latest collecting connections that this database opened. RabbitMQ may list one after a crash.
+    connection_ids = models.JSONField(null=True, blank=True)
 
 
 class AutoScanQueue(models.Model):
@@ -110,8 +112,19 @@ class CollectedQueue(models.Model):
     confirmed_ms = models.BigIntegerField(default=0)
     # When the messages that were already in the queue had all been collected.
     backlog_collected_ms = models.BigIntegerField(null=True)
-    # The queue's message TTL when it was last checked.
+    # How long collected messages are kept, and the queue's TTL while it is shorter and awaits a confirmation.
     ttl_ms = models.BigIntegerField(null=True)
+    shorter_ttl_ms = models.BigIntegerField(null=True)
+    # Describes the TTL and length limits that apply to the messages in RabbitMQ.
+    limits = models.TextField(blank=True, default="", db_default="")
+    # When Warren last checked for other readers, and the `ReadCounters` at that time.
+    checked_ms = models.BigIntegerField(default=0, db_default=0)
+    read_counters = models.JSONField(null=True, blank=True)
+    # Describes the reader that stopped collecting. Only a confirmation clears this.
+    other_reader = models.TextField(blank=True, default="", db_default="")
+    # When an administrator last confirmed despite other readers, and the shovels and connections among them.
+    accepted_ms = models.BigIntegerField(default=0, db_default=0)
+    accepted_readers = models.JSONField(null=True, blank=True)
     # When the queue last had its turn. 0 requests a turn at once.
     attempted_ms = models.BigIntegerField(default=0)
     # Every message that was ready at this time has been collected.

@@ -27,6 +27,7 @@ class AutoScanStatus:
     is_collected: bool = False
     # The rule that would collect the queue, if an administrator confirmed it.
     unconfirmed_rule: AutoScanRule | None = None
+    has_other_reader: bool = False
 
     @property
     def needs_policy(self) -> bool:
@@ -53,6 +54,8 @@ def describe_covered_queue(
     unconfirmed_rule = find_collecting_rule(rules, row.vhost, row.queue) if can_confirm else None
     if isinstance(row, AutoScanQueue) and not row.has_qualified and not obstacle.reason:
         return AutoScanStatus("pending", unconfirmed_rule=unconfirmed_rule)
+    if isinstance(row, CollectedQueue) and row.other_reader:
+        return AutoScanStatus("blocked", *obstacle, is_collected=True, has_other_reader=True)
     return AutoScanStatus("blocked" if obstacle.reason else "enabled", *obstacle, is_collected, unconfirmed_rule)
 
 

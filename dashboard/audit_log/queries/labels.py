@@ -38,6 +38,7 @@ _LABELS: Final = {
     "audit.resend": "Resend audit log",
     "auto_scan_rule.add": "Add automatic scan rule",
     "auto_scan_rule.delete": "Delete automatic scan rule",
+    "collecting.shorten_retention": "Shorten retention of collected messages",
     "collecting.start": "Start collecting",
     "collecting.stop": "Stop collecting",
     "backup.decrypt_archive": "Decrypt archive",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from brokers.core import clock
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import CollectedQueue
 
@@ -16,6 +17,12 @@ class CollectingMerge:
         """Keep collecting only the queues that both databases collect, and return descriptions of the others."""
         restored = _load_collected_queues()
         CollectedQueue.objects.exclude(pk__in=[restored[key].pk for key in restored if key in self._before]).delete()
+        for key in restored.keys() & self._before.keys():
+            # The backup knows neither the readers that were found since, nor Warren's own acks.
+            before = self._before[key]
+            CollectedQueue.objects.filter(pk=restored[key].pk).update(
+                other_reader=before.other_reader, accepted_readers=before.accepted_readers, accepted_ms=clock.now_ms()
+            )
         rows = self._before | restored
         stopped = [rows[key] for key in self._before.keys() ^ restored.keys()]
         return sorted(f"{row.queue} ({row.broker.name}, vhost {row.vhost})" for row in stopped)

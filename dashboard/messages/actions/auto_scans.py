@@ -99,11 +99,17 @@ def list_excluded_but_collected(rule: AutoScanRule) -> list[str]:
 
 
 def save_rule(
-    actor: Actor, rule: AutoScanRule, queues: Collection[QueueKey] = (), *, allow_policy: bool = False
+    actor: Actor,
+    rule: AutoScanRule,
+    queues: Collection[QueueKey] = (),
+    *,
+    allow_policy: bool = False,
+    accepted: Collection[QueueKey] | None = None,
 ) -> RuleChange:
     """Save a rule from `load_rule`, after checking `queues` on the broker.
 
-    Only these queues get a policy, and only they start to be collected. Raises RefusedError and ActionRefusedError.
+    Only these queues get a policy, and only they start to be collected. One with another reader stays stopped unless it
+    is `accepted`, which by default means that it had already stopped. Raises RefusedError and ActionRefusedError.
     """
     collects = rule.mode == FollowMode.COLLECT
     options = {"mode": rule.mode, "raise_delivery_counts": rule.raise_delivery_counts}
@@ -120,7 +126,10 @@ def save_rule(
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if rule.raise_delivery_counts:
             done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
-    _set_up_queues(actor, saved, checked)
+    if accepted is None:
+        yielded = get_collected_queues().filter(broker=rule.broker).exclude(other_reader="")
+        accepted = set(yielded.values_list("vhost", "queue"))
+    _set_up_queues(actor, saved, checked, accepted)
     if collects:
         start_collecting(rule.broker_id)
     return RuleChange(checked, stopped)
@@ -159,36 +168,44 @@ def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allo
     return checked
 
 
-def _set_up_queues(actor: Actor, rule: AutoScanRule, queues: list[QueuePreview]) -> None:
-    set_up = _confirm_collecting if rule.mode == FollowMode.COLLECT else _prepare_scans
+def _set_up_queues(
+    actor: Actor, rule: AutoScanRule, queues: list[QueuePreview], accepted: Collection[QueueKey]
+) -> None:
     collected = set(rule.collected.filter(reason="").values_list("vhost", "queue"))
     end = clock.monotonic() + SET_UP_WITHIN_S
     for number, queue in enumerate(queues):
         progress = f"Saved the rule, and set up {number:,} of {format_count_with_noun(len(queues), 'queue')}."
         if clock.monotonic() > end:
             raise ActionRefusedError(f"{progress} Confirm again to continue.")
-        if queue.key in collected and not queue.collect.sets_policy:
+        if queue.key in collected and not queue.collect.sets_policy and not queue.other_reader:
             continue
         try:
-            set_up(actor, rule, queue)
+            if rule.mode == FollowMode.COLLECT:
+                _confirm_collecting(actor, rule, queue, is_accepted=queue.key in accepted)
+            else:
+                _prepare_scans(actor, rule, queue)
         except ActionRefusedError as error:
             raise ActionRefusedError(f"{progress} {queue.name}: {error}") from error
 
 
-def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:
+def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *, is_accepted: bool) -> None:
     broker = rule.broker
     place = {"broker": broker, "vhost": queue.vhost, "queue": queue.name}
     with _audit_queue(actor, "collecting.start", broker, queue.key, Permission.PEEK) as done:
         if queue.collect.sets_policy:
             apply_limit_policy(actor, broker, *queue.key)
         due_now = {"attempted_ms": 0, "interruptions": 0, "reason": "", "remedy": ""}
-        values = {"rule": rule, "ttl_ms": queue.ttl_ms, **due_now}
+        readers = queue.readers.build_row_values(is_accepted=is_accepted) if queue.readers else {}
+        values = {"rule": rule, "limits": queue.limits, **due_now, **readers}
+        initial = {**values, "ttl_ms": queue.ttl_ms, "confirmed_ms": clock.now_ms()}
         with transaction.atomic():
             # 1.1 leaves the row behind when it deletes the rule.
             CollectedQueue.objects.filter(**place).exclude(rule__in=broker.auto_scan_rules.all()).delete()
-            CollectedQueue.objects.update_or_create(values, {**values, "confirmed_ms": clock.now_ms()}, **place)
+            CollectedQueue.objects.update_or_create(values, initial, **place)
             broker.auto_scan_queues.filter(**place).delete()
         done.detail = f"Confirmed collecting, with {format_message_count(queue.ready)} in the queue."
+        if queue.other_reader:
+            done.detail += f" {'Accepted' if is_accepted else 'Stopped for'} another reader: {queue.other_reader}"
 
 
 def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:

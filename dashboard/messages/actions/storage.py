@@ -22,9 +22,11 @@ from brokers.messages.archive.expiry import (
     list_unreadable_keys,
 )
 from brokers.messages.archive.space import load_settings, update_settings
+from brokers.messages.auto_scans.collecting.retention import verify_ttl
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import EXPIRY, ArchivedMessage, Place
 from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act, get_startup_actor
 from dashboard.accounts.guards import require_role
@@ -74,7 +76,7 @@ def change_storage_settings(actor: Actor, changes: Mapping[str, Any], consent: C
 
 
 def delete_expired_messages() -> None:
-    _expire_messages(get_messages_past_ttl(), "the queue's TTL")
+    _expire_messages(get_messages_past_ttl(), "the queue's TTL", is_ttl=True)
     if days := load_settings().retention_days:
         _expire_messages(get_messages_older_than(days), f"the retention of {format_count_with_noun(days, 'day')}")
 
@@ -85,7 +87,7 @@ def _find_recent_restore_ms() -> int | None:
     return None if last is None else int(last.timestamp() * 1000)
 
 
-def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
+def _expire_messages(messages: QuerySet[ArchivedMessage], period: str, *, is_ttl: bool = False) -> None:
     messages = messages.exclude(segment__key__in=list_unreadable_keys())
     if restored_ms := _find_recent_restore_ms():
         messages = messages.filter(archived_ms__gt=restored_ms)
@@ -95,9 +97,11 @@ def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
         source = build_queue_lock_key(broker_id, vhost, queue)
         if Job.objects.filter(state__in=ACTIVE, source=source, params__inbox=True).exists():
             continue
+        broker = Broker.objects.get(pk=broker_id)
         try:
-            _expire_in_queue(messages, Broker.objects.get(pk=broker_id), vhost, queue, period)
-        except ArchiveUnreadableError as error:
+            if not is_ttl or verify_ttl(broker, vhost, queue):
+                _expire_in_queue(messages, broker, vhost, queue, period)
+        except (ArchiveUnreadableError, BrokerError) as error:
             logger.warning("Could not delete expired messages: %s", error.detail)
             record_failure(error.detail)
 
@@ -106,6 +110,8 @@ def _expire_in_queue(messages: QuerySet[ArchivedMessage], broker: Broker, vhost:
     actor = replace(get_startup_actor(), who=EXPIRY)
     rows = messages.filter(broker=broker, vhost=vhost, queue=queue)
     intent = {"messages": rows.count()}
+    if not intent["messages"]:
+        return
     with act(actor, "letters.expire", needs=None, broker=broker, vhost=vhost, subject=queue, intent=intent) as done:
         deleted = erase_messages(rows, Place.DISCARDED, EXPIRY)
         update_settings(expired_count=F("expired_count") + deleted)

@@ -69,6 +69,10 @@ class PreviewedQueue(Schema):
     ready: int | None
     retention_ms: int | None = Field(description="The queue's message TTL, after which collected messages are deleted.")
     raises_delivery_counts: bool = Field(description="Whether scans require `raise_delivery_counts`.")
+    other_reader: str | None = Field(
+        description="Who else reads the queue. Collecting then starts stopped, and a second confirmation resumes it."
+    )
+    unknown_readers: str | None = Field(description="Why Warren can miss other readers.")
     scan: ModeVerdict
     collect: ModeVerdict
 
@@ -133,7 +137,7 @@ class AutoScannedQueue(Schema):
     pending: bool = Field(description="Whether `reason` is null only because the queue hasn't been checked yet.")
     needs_confirmation: bool = Field(description="Whether a rule would collect the queue once it is confirmed.")
     collected: int | None = Field(description="How many of a collected queue's messages Warren holds.")
-    retention_ms: int | None = Field(description="A collected queue's message TTL.")
+    retention_ms: int | None = Field(description="How long Warren keeps a collected queue's messages.")
 
 
 @router.get(
@@ -206,7 +210,7 @@ def list_queues(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
             remedy=queue.status.remedy or None,
             mode="collect" if queue.status.is_collected else "scan",
             pending=queue.status.state == "pending",
-            needs_confirmation=queue.status.unconfirmed_rule is not None,
+            needs_confirmation=queue.status.unconfirmed_rule is not None or queue.status.has_other_reader,
             collected=queue.collected,
             retention_ms=queue.ttl_ms,
         )
@@ -232,6 +236,8 @@ def preview_rule(request: HttpRequest, query: Query[RulePatterns]) -> AutoScanRu
             ready=one.ready,
             retention_ms=one.ttl_ms,
             raises_delivery_counts=one.raises_counts,
+            other_reader=one.other_reader or None,
+            unknown_readers=one.unknown_readers or None,
             scan=_serialize_verdict(one.scan),
             collect=_serialize_verdict(one.collect),
         )

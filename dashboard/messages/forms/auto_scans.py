@@ -38,6 +38,7 @@ class AutoScanRuleForm(SelectionForm):
     mode = Choice(choices=FollowMode.choices)
     scan_queues = _ShownQueues(required=False)
     collect_queues = _ShownQueues(required=False)
+    accepted_queues = _ShownQueues(required=False)
     scan_policy = Checkbox()
     collect_policy = Checkbox()
     put_back = Checkbox()

@@ -17,10 +17,11 @@ from brokers.findings.health.duplicate_clusters import is_same_cluster
 from brokers.messages import facts
 from brokers.messages.auto_scans import safety
 from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.collecting import checks
+from brokers.messages.auto_scans.collecting import checks, monitor, retention
+from brokers.messages.auto_scans.collecting.other_readers import Readers, find_readers
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.messages.auto_scans.models import AutoScanRule, FollowMode
+from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
 from brokers.messages.auto_scans.read import predict_memory_obstacle
 from brokers.messages.auto_scans.safety import Obstacle
 from brokers.messages.auto_scans.status import PAUSED
@@ -55,6 +56,14 @@ class QueuePreview:
     ttl_ms: int | None = None
     # Whether scans require a rule with `raise_delivery_counts`.
     raises_counts: bool = False
+    readers: Readers | None = None
+    # Which other readers Warren can't detect, and why.
+    unknown_readers: str = ""
+    limits: str = ""
+
+    @property
+    def other_reader(self) -> str:
+        return self.readers.reason if self.readers else ""
 
     @property
     def key(self) -> QueueKey:
@@ -128,6 +137,8 @@ class _Checker:
         return QueuePreview(vhost, name, Verdict(obstacle), Verdict(obstacle))
 
     def _check_on_broker(self, vhost: str, name: str) -> QueuePreview:
+        place = {"broker": self._broker, "vhost": vhost, "queue": name}
+        row = get_collected_queues().filter(**place).first() or CollectedQueue(**place)
         info = self._session.fetch_queue_info(vhost, name)
         if not info.facts.is_stopped and not info.facts.exclusive_queue:
             ready, consumers = self._session.fetch_counts(vhost, name)
@@ -149,9 +160,20 @@ class _Checker:
             scan=self._judge(info, self._find_scan_obstacle),
             collect=self._judge(info, lambda one: collect_obstacle or checks.find_obstacle_in_delivery_limit(one)),
             ready=info.facts.ready,
-            ttl_ms=info.facts.expires_ms,
+            ttl_ms=retention.compute_operator_ttl(info) if row.shorter_ttl_ms is None else row.ttl_ms,
             raises_counts=safety.raises_delivery_counts(info),
+            readers=find_readers(self._session, row, info),
+            unknown_readers=self._describe_unknown_readers(info),
+            limits=monitor.describe_limits(info),
         )
+
+    def _describe_unknown_readers(self, info: facts.QueueInfo) -> str:
+        if info.overview.disable_stats or info.overview.rates_mode == "none":
+            return "Warren can miss other readers, because RabbitMQ’s message statistics are disabled."
+        tags = self._session.clients.tags
+        if "administrator" in tags or {"monitoring", "policymaker"} <= tags:
+            return ""
+        return "Warren can miss other readers, unless its management user has the monitoring and policymaker tags."
 
     def _find_scan_obstacle(self, info: facts.QueueInfo) -> Obstacle | None:
         found = info.facts

@@ -16,18 +16,23 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
+from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.core.units.patterns import escape_glob
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.archive.space import load_settings
+from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import AutoScanRule, FollowMode
 from brokers.messages.auto_scans.status import find_collecting_rule
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.queues.selection_form import build_selection_values
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import auto_scans as acting
+from dashboard.messages.actions.retention import preview_shorter_retention, shorten_retention
 from dashboard.messages.forms.auto_scans import AutoScanRuleForm
 from dashboard.messages.queries.auto_scan_preview import QueueKey, QueuePreview
 from dashboard.messages.queries.auto_scans import list_covered_queues
@@ -63,11 +68,19 @@ def add_rule(request: HttpRequest) -> HttpResponse:
     rule.raise_delivery_counts = values["raise_delivery_counts"]
     try:
         change = acting.save_rule(
-            get_request_actor(request), rule, values[f"{rule.mode}_queues"], allow_policy=values[f"{rule.mode}_policy"]
+            get_request_actor(request),
+            rule,
+            values[f"{rule.mode}_queues"],
+            allow_policy=values[f"{rule.mode}_policy"],
+            accepted=values["accepted_queues"],
         )
     except ActionRefusedError as error:
         return _render_choice(request, rule, rule.mode, str(error))
-    _report_verdicts(request, rule, change.checked)
+    shared = [one.key for one in change.checked if one.other_reader and one.key not in values["accepted_queues"]]
+    if shared and rule.mode == FollowMode.COLLECT:
+        messages.warning(request, f"Saved the rule, but another reader stops collecting for {_name_queues(shared)}.")
+    else:
+        _report_verdicts(request, rule, change.checked)
     return _finish_stopping(request, rule.broker, change.stopped)
 
 
@@ -80,6 +93,22 @@ def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     stopped = acting.delete_rule(get_request_actor(request), rule)
     messages.success(request, "Deleted the rule.")
     return _finish_stopping(request, rule.broker, stopped)
+
+
+@require_http_methods(["GET", "POST"])
+@require_global_admin
+def confirm_retention(request: HttpRequest, queue_id: int) -> HttpResponse:
+    row = get_object_or_404(get_collected_queues(), pk=queue_id)
+    back = build_dead_letters_url(row.broker_id, row.vhost, row.queue)
+    if row.shorter_ttl_ms is not None:
+        if request.method == "GET":
+            return render_confirmation_page(request, preview_shorter_retention(row, row.shorter_ttl_ms), back)
+        try:
+            shorten_retention(get_request_actor(request), row, row.shorter_ttl_ms, parse_posted_confirmation(request))
+        except ConfirmationRequiredError as error:
+            return render_confirmation_page(request, error, back)
+    messages.success(request, "The retention matches the queue’s TTL.")
+    return redirect(back)
 
 
 def _read_link(request: HttpRequest) -> dict[str, str] | None:
@@ -130,12 +159,15 @@ def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem:
 def _describe_mode(queues: list[QueuePreview], mode: FollowMode) -> dict[str, Any]:
     rows = [(queue, queue.get_verdict(mode)) for queue in queues]
     working = [queue for queue, verdict in rows if verdict.obstacle is None]
+    shared = [queue.key for queue in working if queue.other_reader]
     return {
         "mode": mode.value,
-        "rows": sorted(rows, key=lambda row: row[1].obstacle is None),
+        "rows": sorted(rows, key=lambda row: (row[1].obstacle is None, not row[0].other_reader)),
         "working": len(working),
         "ready": sum(queue.ready or 0 for queue in working),
         "policies": sum(verdict.sets_policy for _, verdict in rows),
+        "shared_keys": json.dumps(shared) if shared else "",
+        "unknown_readers": working[0].unknown_readers if working else "",
         "has_ttl": any(queue.ttl_ms is not None for queue in working),
         "keys": json.dumps([queue.key for queue in (working if mode is FollowMode.COLLECT else queues)]),
     }
@@ -182,4 +214,5 @@ def _name_queues(keys: list[QueueKey]) -> str:
 urlpatterns: list[URLPattern] = [
     path("settings/automatic-scans/add", add_rule, name="auto_scans_add"),
     path("settings/automatic-scans/<id:rule_id>/delete", delete_rule, name="auto_scans_delete"),
+    path("settings/collected-queues/<id:queue_id>/retention", confirm_retention, name="shorten_retention"),
 ]

@@ -9,7 +9,7 @@ from django.urls import reverse
 
 from brokers.core.text.formats import format_size
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.archive.space import Space
+from brokers.messages.archive.space import Space, describe_largest_queue
 from dashboard.accounts.audit import get_request_actor
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
@@ -24,6 +24,7 @@ def build_storage_context(form: StorageForm) -> dict[str, object]:
         "storage_form": form,
         "storage": storage,
         "archive_usage": _describe_usage(storage.archive),
+        "largest_queue": "" if storage.archive.free_bytes else describe_largest_queue(),
         "undo_usage": _describe_usage(storage.undo),
     }
 

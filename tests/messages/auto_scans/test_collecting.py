@@ -261,7 +261,7 @@ def test_a_turn_ends_for_a_peek_and_for_a_consumer(broker, site, slow_storage, m
         wait_until(lambda: len(read_archive()) > before, 30, "collecting has resumed")
         consumer.basic_qos(prefetch_count=1)
         consumer.basic_consume(QUEUE, lambda *_: None)
-        wait_until(lambda: get_reason() == checks.CONSUMERS.reason, 30, "collecting has stopped")
+        wait_until(lambda: "consumer" in get_reason(), 30, "collecting has stopped")
     assert len(read_archive()) < 500
     wait_for_depth(site, 1000 - len(read_archive()))
 

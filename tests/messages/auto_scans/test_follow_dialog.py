@@ -43,6 +43,7 @@ def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
     dialog = open_dialog(site, admin, mode="collect")
     for text in "3 in RabbitMQ", "only copy", "encryption key", "will read 0", "until you replay or delete it":
         assert text in dialog.text
+    assert "If you lose its disk, you lose what was collected since the last backup." in dialog.text
     assert not list_policies(site)
     assert f"Collecting {QUEUE}." in dialog.press("Start collecting").text
     assert Job.objects.get().kind == "collect"

@@ -21,10 +21,11 @@ def confirm_collecting(broker: Broker, vhost: str, *queues: str, allow_policy: b
     save_rule(get_startup_actor(), rule, [(vhost, queue) for queue in queues], allow_policy=allow_policy)
 
 
-def collect_now(broker: Broker) -> Job:
+def collect_now(broker: Broker) -> Job | None:
     """Collect all confirmed queues until each is empty or stopped."""
     CollectedQueue.objects.update(attempted_ms=0, needed_until_ms=0)
     start_collecting(broker.pk)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(job, "LINGER_S", 0)
-        return run_job_inline(Job.objects.get(kind="collect", broker=broker))
+        queued = Job.objects.filter(kind="collect", broker=broker).first()
+        return queued and run_job_inline(queued)

@@ -34,6 +34,12 @@ UNREADABLE_KEY: Final = Obstacle(
     "Warren can’t decrypt the messages that it has stored.", "Add the missing key to the key list, and restart Warren."
 )
 CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren collects only while it has none.")
+POLLED: Final = Obstacle(
+    "A client seems to be polling the queue with basic.get.", "Collecting resumes if that client misses its next poll."
+)
+UNKNOWN_COLLECTOR: Final = Obstacle(
+    "Another Warren process has a collecting connection to this vhost.", "Collecting resumes when it closes."
+)
 RETRY_QUEUE: Final = Obstacle(
     "This is a retry queue: RabbitMQ routes its expired messages to another queue.",
     "Collect the queue in which the messages end up.",
@@ -60,11 +66,13 @@ INTERRUPTED: Final = Obstacle(
 )
 
 
-def find_obstacle_in_archive(broker: Broker) -> Obstacle | None:
+def find_obstacle_in_archive(broker: Broker, vhost: str | None = None) -> Obstacle | None:
+    """Pass `vhost` if the result is for that vhost's viewers, who may not see the names of other queues."""
     try:
         space.require_archive_space()
     except ArchiveFullError as error:
-        return Obstacle(error.detail, error.remedy)
+        largest = space.describe_largest_queue(None if vhost is None else (broker.pk, vhost))
+        return Obstacle(f"{error.detail} {largest}".strip(), error.remedy)
     # A process with the wrong key would store messages that no other process can read.
     newest = ArchiveKey.objects.filter(broker=broker).order_by("pk").last()
     return UNREADABLE_KEY if newest and not segments.can_decrypt(newest) else None

@@ -9,7 +9,7 @@ from typing import Final
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.auto_scans.collecting import COLLECT, schedule
+from brokers.messages.auto_scans.collecting import COLLECT, other_readers, schedule
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.collecting.turn import take_turn
 from brokers.messages.auto_scans.models import CollectedQueue
@@ -54,6 +54,7 @@ def _run_round(running: RunningJob, session: Session) -> bool:
     for row in due:
         turn_began = clock.monotonic()
         result = take_turn(session, row, ROUND_S / min(len(due), _MAX_SHARES))
+        other_readers.restore_reason(row)
         if result.is_unreachable:
             return False
         has_backlog |= result.has_backlog

@@ -46,7 +46,7 @@ def start_collecting(broker_id: int) -> Job | None:
 
 def list_available_queues(broker_id: int) -> list[CollectedQueue]:
     """Return the collected queues that no user needs now. Stopped queues come last, because they may time out."""
-    rows = get_collected_queues().filter(broker=broker_id, broker__paused=False)
+    rows = get_collected_queues().filter(broker=broker_id, broker__paused=False, other_reader="")
     return list(rows.exclude(give_way.build_suspended_filter()).order_by("reason", "vhost", "pk"))
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.core import clock
+from brokers.messages.auto_scans.collecting.clients import CONNECTION_NAME, BrokerClients
 from brokers.messages.facts import QueueInfo, fetch_reported_queue_info
 from brokers.messages.replay.departures import RedeliveryTracker, fetch_last_restart_ms
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -37,8 +38,9 @@ class QueueMemo:
 
 
 class Session:
-    def __init__(self, broker: Broker, connection_name: str = "Warren: collecting") -> None:
+    def __init__(self, broker: Broker, connection_name: str = CONNECTION_NAME) -> None:
         self.broker = broker
+        self.clients = BrokerClients(broker)
         self._connection_name = connection_name
         # By the ID of the `CollectedQueue`.
         self.memos: dict[int, QueueMemo] = {}
@@ -56,7 +58,8 @@ class Session:
         if connection is None:
             if len(self.connections) >= _MAX_CONNECTIONS:
                 self.disconnect(next(iter(self.connections)))
-            connection = connect(get_amqp_address(self.broker, vhost), self._connection_name)
+            properties = self.clients.announce_queues(vhost) if self._connection_name == CONNECTION_NAME else ()
+            connection = connect(get_amqp_address(self.broker, vhost), self._connection_name, properties=properties)
             self._uptime_fetched_at = -math.inf
         self.connections[vhost] = connection
         return connection

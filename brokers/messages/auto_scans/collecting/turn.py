@@ -6,14 +6,14 @@ import logging
 from dataclasses import dataclass
 from typing import Final
 
-from django.db.models import F
+from django.db.models import F, Q
 
 from brokers.core import clock, leases
 from brokers.core.disk_full import is_disk_full
 from brokers.messages import facts, queue_lock
 from brokers.messages.archiver import Archiver
 from brokers.messages.auto_scans import give_way, safety
-from brokers.messages.auto_scans.collecting import checks
+from brokers.messages.auto_scans.collecting import checks, monitor, other_readers
 from brokers.messages.auto_scans.collecting.session import QueueMemo, Session
 from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.errors import ArchiveFullError
@@ -48,7 +48,7 @@ class TurnResult:
 def take_turn(session: Session, row: CollectedQueue, seconds: float) -> TurnResult:
     """Collect for about `seconds`, and save in the queue's row whether that worked."""
     rows = CollectedQueue.objects.filter(pk=row.pk)
-    is_free = ~give_way.build_suspended_filter()
+    is_free = ~give_way.build_suspended_filter() & Q(other_reader="")
     lease = leases.acquire_lease(rows, give_way.LEASE_MS, where=is_free, attempted_ms=clock.now_ms())
     if lease is None:
         return TurnResult()
@@ -114,8 +114,8 @@ class _Turn:
             ready, consumers = self._fetch_counts()
             if not ready and not consumers:
                 return None
-            is_short = ready <= _FEW
-        obstacle = checks.find_obstacle_in_archive(self._broker)
+            is_short = ready <= _FEW and not consumers
+        obstacle = checks.find_obstacle_in_archive(self._broker, row.vhost)
         if obstacle := obstacle or checks.find_obstacle_in_records(self._broker, row.vhost, row.queue):
             return obstacle
         info = self.memo.info
@@ -135,6 +135,9 @@ class _Turn:
 
     def _find_obstacle(self, info: facts.QueueInfo) -> safety.Obstacle | None:
         row = self._row
+        self._lease.renew(limits=monitor.describe_limits(info))
+        if obstacle := other_readers.check_readers(self._session, row, info):
+            return obstacle
         if row.interruptions >= checks.MAX_INTERRUPTIONS and checks.has_delivery_limit(info.facts):
             return checks.INTERRUPTED
         obstacle = checks.find_obstacle_in_settings(self._broker, row.vhost, row.queue, info)
@@ -142,12 +145,12 @@ class _Turn:
 
     def _archive(self, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> None:
         row = self._row
-        ttl_ms = info.facts.expires_ms
+        ttl_ms = row.ttl_ms
         archiver = Archiver(
             self._broker, row.vhost, row.queue, "", info, _plan_read(info), hold, classify=self._classify, ttl_ms=ttl_ms
         )
         hold.renew()
-        if not self._lease.renew(interruptions=F("interruptions") + 1, ttl_ms=ttl_ms):
+        if not self._lease.renew(interruptions=F("interruptions") + 1):
             raise queue_lock.QueueBusyError("The queue is no longer collected.")
         archiver.run(self._session.connect(row.vhost), self._seconds, lambda: self._must_stop(hold))
         self._wait_until_unsubscribed()
@@ -164,7 +167,7 @@ class _Turn:
         if clock.monotonic() - self._checked_at < _CHECK_S:
             return False
         is_ours = hold.try_renew() and self._lease.renew()
-        is_needed = self._lease.row.filter(give_way.build_suspended_filter()).exists()
+        is_needed = self._lease.row.filter(give_way.build_suspended_filter() | ~Q(other_reader="")).exists()
         _, consumers = self._fetch_counts()
         self._checked_at = clock.monotonic()
         return not is_ours or is_needed or consumers > 1

@@ -1,10 +1,13 @@
-"""Keeps a problem open for each collected queue whose messages stay in RabbitMQ."""
+"""Keeps a problem open for each collected queue whose messages stay in RabbitMQ, or outlive its new TTL."""
 
 from __future__ import annotations
 
+from django.urls import reverse
+
 from brokers.core.severity import Severity
+from brokers.core.text.formats import format_duration
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.findings.faults import COLLECTING_STOPPED
+from brokers.findings.faults import COLLECTING_STOPPED, SHORTER_RETENTION
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.auto_scans.collected import get_collected_queues
@@ -17,6 +20,8 @@ _EXPECTED = ("", checks.MISSING.reason)
 _PASSING = {
     checks.REPLAYING.reason,
     checks.CONSUMERS.reason,
+    checks.POLLED.reason,
+    checks.UNKNOWN_COLLECTOR.reason,
     checks.FAILED.reason,
     checks.UNREACHABLE.reason,
     checks.NOT_RUNNING.reason,
@@ -27,14 +32,39 @@ _PASSING_MS = 120_000
 
 
 def _detect(context: Context) -> Result:
-    stopped = get_collected_queues().filter(broker=context.broker).exclude(reason__in=_EXPECTED)
-    since_ms = {(one.vhost, one.name): one.since_ms for one in context.previous}
-    return Result(
-        [_build_finding(row, since_ms.get((row.vhost, row.queue)) or context.now_ms) for row in stopped.order_by("pk")]
+    rows = get_collected_queues().filter(broker=context.broker).order_by("pk")
+    since_ms = {(one.code, one.vhost, one.name): one.since_ms for one in context.previous}
+
+    def get_start_ms(code: str, row: CollectedQueue) -> int:
+        return since_ms.get((code, row.vhost, row.queue)) or context.now_ms
+
+    findings = []
+    for row in rows.exclude(reason__in=_EXPECTED, shorter_ttl_ms=None):
+        if row.reason not in _EXPECTED:
+            findings.append(_build_stopped_finding(row, get_start_ms(COLLECTING_STOPPED, row)))
+        if row.shorter_ttl_ms is not None:
+            findings.append(_build_retention_finding(row, row.shorter_ttl_ms, get_start_ms(SHORTER_RETENTION, row)))
+    return Result(findings)
+
+
+def _build_retention_finding(row: CollectedQueue, ttl_ms: int, since_ms: int) -> Finding:
+    kept = "without a TTL" if row.ttl_ms is None else f"for {format_duration(row.ttl_ms / 1000)}"
+    return Finding(
+        code=SHORTER_RETENTION,
+        kind="queue",
+        vhost=row.vhost,
+        name=row.queue,
+        severity=Severity.WARNING,
+        title="Shorter retention not applied",
+        detail=f"The queue’s TTL is now {format_duration(ttl_ms / 1000)}, but Warren keeps its messages {kept}.",
+        advice="An administrator can preview what the new TTL would delete, and apply it.",
+        links=(("Preview", reverse("pages:shorten_retention", args=[row.pk])),),
+        since_ms=since_ms,
     )
 
 
-def _build_finding(row: CollectedQueue, since_ms: int) -> Finding:
+def _build_stopped_finding(row: CollectedQueue, since_ms: int) -> Finding:
+    risk = f" Messages can be lost in RabbitMQ, because the queue has {row.limits}." if row.limits else ""
     return Finding(
         code=COLLECTING_STOPPED,
         kind="queue",
@@ -42,7 +72,7 @@ def _build_finding(row: CollectedQueue, since_ms: int) -> Finding:
         name=row.queue,
         severity=Severity.WARNING,
         title="Collecting stopped",
-        detail=f"{row.reason} New kinds of failure are not being reported.",
+        detail=f"{row.reason} New kinds of failure are not being reported.{risk}",
         advice=row.remedy,
         links=(("Open dead letters", build_dead_letters_url(row.broker_id, row.vhost, row.queue)),),
         since_ms=since_ms,

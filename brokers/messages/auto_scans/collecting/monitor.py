@@ -1,0 +1,55 @@
+"""Checks every collected queue for TTL changes and other readers, even while it is empty or stopped."""
+
+from __future__ import annotations
+
+import logging
+
+from brokers.core.text.formats import format_duration
+from brokers.jobs.periodic.parts import record_failure, record_skip
+from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.auto_scans.collecting import other_readers, retention
+from brokers.messages.auto_scans.collecting.session import Session
+from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.facts import QueueInfo
+from brokers.messages.queue_limits import get_limits_that_drop_messages, get_limits_that_reject_messages
+from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
+from brokers.registry.models import Broker
+
+logger = logging.getLogger(__name__)
+
+
+def check_collected_queues(broker_id: int) -> None:
+    """This uses only the management API, because an AMQP request would keep a queue from idling or expiring."""
+    session = Session(Broker.objects.get(pk=broker_id))
+    rows = get_collected_queues().filter(broker=broker_id)
+    for pk in list(rows.order_by("vhost").values_list("pk", flat=True)):
+        try:
+            if row := rows.filter(pk=pk).first():
+                _check_queue(session, row)
+        except NotFoundError:
+            continue  # the queue's next turn reports this
+        except UnreachableError:
+            record_skip()  # polling reports this
+            return
+        except BrokerError as error:
+            logger.warning("Could not check a collected queue on %s: %s", session.broker.name, error.detail)
+            record_failure(error.detail)
+
+
+def _check_queue(session: Session, row: CollectedQueue) -> None:
+    rows = CollectedQueue.objects.filter(pk=row.pk)
+    info = session.fetch_queue_info(row.vhost, row.queue)
+    retention.sync_retention(row, retention.compute_operator_ttl(info))
+    if (limits := describe_limits(info)) != row.limits:
+        rows.update(limits=limits)
+    if obstacle := other_readers.check_readers(session, row, info, is_idle=True):
+        rows.filter(reason="").update(**obstacle._asdict())
+
+
+def describe_limits(info: QueueInfo) -> str:
+    """Return the settings by which RabbitMQ drops or rejects the messages that Warren leaves in the queue."""
+    lengths = get_limits_that_drop_messages(info.record) | get_limits_that_reject_messages(info.record)
+    limits = [f"a {name} of {most:,}" for name, most in lengths.items()]
+    if info.facts.expires_ms is not None:
+        limits.insert(0, f"a message TTL of {format_duration(info.facts.expires_ms / 1000)}")
+    return " and ".join(limits)

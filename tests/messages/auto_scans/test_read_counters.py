@@ -1,0 +1,40 @@
+"""Tells a polling program from a user who clicks "Get messages", and finds a shovel's source."""
+
+from __future__ import annotations
+
+from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling
+from brokers.rabbitmq.management.links import ShovelParameter, build_shovel_links
+
+START_MS = 10**12
+
+
+def poll_at(*seconds, gets=1):
+    polling = Polling()
+    for second in seconds:
+        polling = polling.add_empty_gets(gets, START_MS + second * 1000)
+    return polling
+
+
+def test_occasional_clicks_are_not_polling():
+    for seconds in (0, 2, 4, 6), (0, 20), (0, 300, 1000, 1200, 90_000, 200_000):
+        assert not poll_at(*seconds).is_suspected(START_MS + seconds[-1] * 1000)
+
+
+def test_a_schedule_is_suspected_until_a_poll_is_missed():
+    polling = poll_at(0, 3610, 7195)
+    assert polling.is_suspected(START_MS + 10_800_000)
+    assert not polling.is_suspected(START_MS + 11_000_000)
+
+
+def test_one_poll_per_second_is_certain_after_two_checks():
+    assert poll_at(0, gets=20).count < CERTAIN_POLLS <= poll_at(0, 20, gets=20).count
+
+
+def test_a_shovel_reads_only_its_source_queue():
+    for value, expected in (
+        ({"src-uri": "amqp://user:secret@host/shop", "src-queue": "dlq"}, ("shop", "dlq")),
+        ({"src-uri": "amqp://host?hostname=vhost:shop", "src-address": "/queues/a%2Fb"}, ("shop", "a/b")),
+        ({"src-uri": "amqp://", "src-exchange": "dlq", "dest-uri": "amqp://", "dest-queue": "dlq"}, None),
+    ):
+        [link] = build_shovel_links([], [ShovelParameter(name="move", vhost="/", value=value)])
+        assert link.source_queue == expected
