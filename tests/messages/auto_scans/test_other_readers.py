@@ -61,7 +61,8 @@ def wait_for_statistics(site):
 def check_later(site, clock, seconds=100):
     wait_for_statistics(site)
     clock.advance(seconds)
-    check_collected_queues(site.broker.pk)
+    for _ in range(2):
+        check_collected_queues(site.broker.pk)
 
 
 def wait_for_collectors(site, count):
@@ -223,6 +224,16 @@ def test_only_another_database_that_collects_the_queue_needs_a_confirmation(brok
         while_connected = offer(site, 1)
     wait_for_collectors(site, 0)
     assert (while_connected, offer(site, 1)) == left
+
+
+def test_own_acks_that_are_counted_after_a_clock_jump_do_not_stop_collecting(site, clock):
+    start(site)
+    wait_for_statistics(site)
+    assert offer(site, 5) == 0
+    clock.advance(7200)
+    check_collected_queues(site.broker.pk)
+    wait_for_statistics(site)
+    assert offer(site, 5) == 0
 
 
 def test_collecting_waits_for_a_connection_of_release_1_2(site):

@@ -76,7 +76,8 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
     messages = ArchivedMessage.objects.filter(broker=row.broker_id, vhost=row.vhost, queue=row.queue)
     stored = messages.filter(archived_ms__gte=since_ms).aggregate(
         new=Count("pk", filter=Q(pk__gt=before.last_message_id)),
-        recent=Count("pk", filter=Q(archived_ms__gte=now_ms - _COUNTED_WITHIN_MS)),
+        # Counting back from the previous check allows for a clock that has jumped since.
+        recent=Count("pk", filter=Q(archived_ms__gte=since_ms if row.checked_ms else now_ms - _COUNTED_WITHIN_MS)),
         last_id=Max("pk", default=before.last_message_id),
     )
     expected_acks = before.expected_acks + stored["new"] - count_new("ack")
