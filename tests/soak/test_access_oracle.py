@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 import random
-import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -15,13 +14,11 @@ import requests
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, build_access_index
-from dashboard.demo.local_rabbitmq import LocalRabbitMQ
 from tests.access.permission_oracle import PermissionOracle
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.rabbitmq.node import read_node
+from tests.support.rabbitmq.node import evaluate_on_node
 from tests.support.rabbitmq.own_broker import run_own_broker
-from tests.support.rabbitmq.versions import install_rabbitmq
 
 pytestmark = SOAK_MARKS
 
@@ -78,16 +75,7 @@ def match_on_broker(folder: Path, version: str, some: Sequence[tuple[str, str]],
         f"[case catch re:run(base64:decode(N), base64:decode(E), [{{capture, none}}{_LIMITED if bounded else ''}]) "
         f"of match -> 1; _ -> 0 end || {{E, N}} <- [{listed}]]."
     )
-    installation, node = install_rabbitmq(version), read_node(folder)
-    environment = LocalRabbitMQ(folder, server=installation.server)._build_environment(node)
-    environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
-    command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
-    return [
-        bool(one)
-        for one in json.loads(
-            subprocess.check_output(command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=300)
-        )
-    ]
+    return [bool(one) for one in json.loads(evaluate_on_node(folder, version, program))]
 
 
 def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) -> None:

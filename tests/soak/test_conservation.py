@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from itertools import product
@@ -15,7 +14,7 @@ from tests.soak.conservation.seeds import FIRST_KILL_SEED, SEEDS_PER_KILL, gener
 from tests.soak.conservation.storage.rounds import play_fault, play_size_limits
 from tests.soak.conservation.storage.site import Site, start_site
 from tests.soak.conservation.testbed import Testbed, start_testbed
-from tests.soak.size import IS_FULL, choose_size
+from tests.soak.size import IS_FULL, choose_seeds
 from tests.support.rabbitmq.brokers import list_broker_versions
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(1800)]
@@ -26,13 +25,10 @@ _CLASSIC_ROUNDS = {("sqlite", "broker"), ("postgresql", "worker")}
 
 
 def _list_seeds(version: str) -> list[int]:
-    if selected := os.environ.get("WARREN_TEST_SEEDS"):
-        bounds = [part.split("-") for part in selected.split()]
-        return [seed for bound in bounds for seed in range(int(bound[0]), int(bound[-1]) + 1)]
     full = [*range(80, 150), *range(1025, 1050)]
     if version.startswith("3."):
         full = [*range(80), *range(1000, 1025)]
-    return choose_size([0, 1, 2, 3, 1000], full=full)
+    return choose_seeds([0, 1, 2, 3, 1000], full=full)
 
 
 def _group_scenarios(version: str) -> dict[str, list[Scenario]]:

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from dashboard.demo.local_rabbitmq import LocalBroker
+from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ
 from tests.support.rabbitmq.versions import install_rabbitmq
 from tests.support.waiting import wait_until
 
@@ -59,3 +59,15 @@ def start_node(
 def read_node(folder: Path) -> LocalBroker:
     """Return the ports and credentials of the node in a folder."""
     return LocalBroker(**json.loads((folder / "broker.json").read_text()))
+
+
+def evaluate_on_node(folder: Path, version: str, program: str) -> str:
+    """Run Erlang code on the node in a folder, and return the printed result."""
+    installation = install_rabbitmq(version)
+    node = read_node(folder)
+    environment = LocalRabbitMQ(folder, server=installation.server)._build_environment(node)
+    environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
+    command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
+    return subprocess.check_output(
+        command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=300, text=True
+    )
