@@ -77,6 +77,12 @@ _CONCURRENT = (
         (OLDEST,),
     ),
     Stage(
+        "no-harm",
+        "Two generated workloads, with and without Warren's reads",
+        _pytest("soak/no_harm/test_no_harm.py", workers=0),
+        (NEWEST,),
+    ),
+    Stage(
         "upgrade",
         "An upgrade from the latest release, and every release's scenarios",
         _pytest(
@@ -123,6 +129,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
     "--ignore=tests/releases/test_upgrade.py",
+    "--ignore=tests/soak/no_harm",
     "--ignore=tests/soak/test_auto_scan_kills.py",
     "--ignore=tests/soak/test_channel_limit.py",
     "--ignore=tests/soak/test_conservation.py",
@@ -331,6 +338,16 @@ RELEASE = (
             {"WARREN_TEST_SOAK": "full"},
         )
         for version in (OLDEST, NEWEST)
+    ),
+    *(
+        Stage(
+            f"no-harm-{name}",
+            "Generated workloads and policy changes, with and without peeks, scans, following and taps",
+            (*_pytest("soak/no_harm/test_no_harm.py"), "--dist=load"),
+            (version,),
+            {"WARREN_TEST_SOAK": "full"},
+        )
+        for name, version in (("production", NEWEST), (OLDEST, OLDEST), ("4.0", "4.0"))
     ),
     *(
         Stage(

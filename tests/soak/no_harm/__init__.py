@@ -1,0 +1,1 @@
+"""The no-harm test: the same applications and operator changes, with and without Warren."""

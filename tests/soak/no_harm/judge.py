@@ -1,0 +1,24 @@
+"""Compares what became of each message with and without Warren."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+Fates = dict[str, list[str]]
+_OVERFLOWED = ([], ["nacked"], ["parking"])
+
+
+def list_differences(control: Fates, watched: Fates, held: dict[str, str]) -> list[str]:
+    """Describe each difference that `held`, the source queues of the messages in Warren, doesn't explain."""
+    # Each message that Warren takes from a full queue leaves space for another.
+    space = Counter(held.values())
+    differences = []
+    for label, expected in control.items():
+        found = watched[label]
+        if found == expected or (not found and label in held):
+            continue
+        if expected in _OVERFLOWED and len(found) == 1 and space[found[0]]:
+            space[found[0]] -= 1
+        else:
+            differences.append(f"{label}: {expected or 'gone'} without Warren, {found or 'gone'} with it")
+    return differences
