@@ -43,8 +43,12 @@ def generate_scenario(seed: int, samples: list[Definition]) -> Scenario:
         return {"pattern": pattern, "apply-to": "all", "priority": priority, "definition": definition}
 
     limits = _LIMITS[seed % len(_LIMITS)]
-    if not is_default and chance.random() < 0.4:
-        limits = chance.choice(samples) | limits
+    turn = seed - seed // 4
+    first = samples[turn % len(samples)]
+    extra = build_policy(7, first)
+    if not is_default and chance.random() < 0.65:
+        limits = first | limits
+        extra = build_policy(3, chance.choice(samples))
     limited = build_policy(5, limits)
     raised = limited | {"definition": {key: _RAISED.get(key, value) for key, value in limits.items()}}
     removed = limited | {"definition": {"queue-leader-locator": "balanced"}}
@@ -54,10 +58,8 @@ def generate_scenario(seed: int, samples: list[Definition]) -> Scenario:
         # Such a queue would have nothing to read.
         policies = []
     if not is_default:
-        turn = seed - seed // 4
-        first = samples[turn % len(samples)]
         second = samples[(turn + len(samples) // 2) % len(samples)]
-        policies.append(("extra", build_policy(chance.choice((3, 7, 7)), first)))
+        policies.append(("extra", extra))
         if chance.random() < 0.4:
             second = chance.choice(_LENGTH_LIMITS) | second
         # 95 outranks Warren's permanent policy.
