@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from functools import partial
 
 from tests.messages.tap.support import publish, set_policy
@@ -32,6 +32,7 @@ class Application:
         self.fates: dict[str, list[str]] = defaultdict(list)
         self.connection = broker.connect(vhost)
         self._broker = broker
+        self._gets = Counter[str]()
         self._channel = channel = self.connection.channel()
         # The generated policies leave these queues alone. Before 4.0, there is no default delivery limit.
         set_policy(broker, vhost, {"delivery-limit": 20}, name="work", pattern=f"^({'|'.join(SERVICES)})$", priority=99)
@@ -98,6 +99,7 @@ class Application:
         """Read with basic.get, as a scheduled job does. The default is all of the application's queues."""
         for queue in queues or (*SERVICES, *DLQS, *_SINKS):
             while body := self._channel.basic_get(queue, auto_ack=True)[2]:
+                self._gets[queue] += 1
                 self.fates[parse_label(body.decode())].append(queue)
 
     def wait_for_statistics(self) -> None:
@@ -106,7 +108,8 @@ class Application:
         def is_current(queue: str) -> bool:
             reported = self._broker.api("GET", f"queues/{self.vhost}/{queue}")
             self.connection.process_data_events()
-            return (reported.get("messages"), reported.get("consumers")) == self._count(queue)
+            has_gets = reported.get("message_stats", {}).get("get_no_ack", 0) >= self._gets[queue]
+            return has_gets and (reported.get("messages"), reported.get("consumers")) == self._count(queue)
 
         for dlq in DLQS:
             wait_until(partial(is_current, dlq), 120, f"the statistics of {dlq} are current")
