@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
+from functools import cache
 
 import pytest
 
@@ -34,11 +35,9 @@ def _list_cases():
             yield pytest.param(version, seed, id=f"{version}-seed{seed}", marks=pytest.mark.version(number=version))
 
 
-@pytest.fixture(scope="module")
-def testbed(request, tmp_path_factory):
-    """A broker and its policy keys. The newest version has the production profile."""
-    version = request.param
-    folder = tmp_path_factory.mktemp("no-harm") / "rabbitmq"
+@contextmanager
+def _run_broker(version, folder):
+    """Yield a broker and its policy samples. The newest version has the production profile."""
     if version == VERSIONS[-1]:
         permitted = {"deprecated_features.permit.queue_master_locator": "true"}
         node = run_production_broker(folder, config=_CONFIG | permitted)
@@ -50,10 +49,18 @@ def testbed(request, tmp_path_factory):
         yield broker, fetch_policy_samples(broker, folder)
 
 
-@pytest.mark.parametrize(("testbed", "seed"), list(_list_cases()), indirect=["testbed"], scope="module")
-def test_both_vhosts_end_with_the_same_messages(testbed, seed, transactional_db, clock, monkeypatch, caplog, request):
+@pytest.fixture(scope="module")
+def get_broker(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("no-harm")
+    with ExitStack() as stack:
+        yield cache(lambda version: stack.enter_context(_run_broker(version, folder / version)))
+
+
+@pytest.mark.usefixtures("transactional_db")
+@pytest.mark.parametrize(("version", "seed"), list(_list_cases()))
+def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock, monkeypatch, caplog, request):
     caplog.set_level("ERROR", "pika")
-    broker, samples = testbed
+    broker, samples = get_broker(version)
     monkeypatch.setattr("brokers.messages.auto_scans.collecting.job.LINGER_S", 0)
     scenario = generate_scenario(seed, samples)
     with ExitStack() as stack:
