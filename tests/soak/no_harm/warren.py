@@ -85,6 +85,7 @@ class Warren:
             yield
         status = TapFeed(session).get_status()
         self.reads["tap"] += bool(status.received)
+        # The default lets the test run on 1.2, which keeps none.
         self.reported["tap"] += getattr(status, "safety_copies", 0)
         if status.failed:
             self._record_refusal("tap", status.end_reason)
