@@ -55,6 +55,7 @@ class Broker(models.Model):
     away = models.JSONField(default=dict, db_default=models.Value({}, models.JSONField()))
     # A load test on a production broker requires typing the broker's name to confirm.
     production = models.BooleanField(default=False, db_default=False)
+    taps_disabled = models.BooleanField(default=False, db_default=False)
     paused = models.BooleanField(default=False)
     created_at = models.DateTimeField(auto_now_add=True)
     # Incremented on every edit, so that other processes can tell that their pooled connections are stale.

@@ -110,6 +110,7 @@ class BrokerInput(Secrets):
     production: Annotated[
         bool, Field(description="Marks a production broker. Load tests require its name as confirmation.")
     ] = False
+    taps_disabled: Annotated[bool, Field(description="Refuses new live taps, and stops running ones.")] = False
 
 
 # The settings that are stored as plain columns of Broker.

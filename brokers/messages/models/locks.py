@@ -75,6 +75,9 @@ class TapSlot(models.Model):
     number = models.PositiveSmallIntegerField()
     vhost = models.TextField(default="")
     exchange = models.TextField(default="")
+    # The number of operations that need the tap unbound. While it is, `released_exchange` equals `exchange`.
+    release_requests = models.IntegerField(default=0, db_default=0)
+    released_exchange = models.TextField(default="", db_default="")
     ended_ms = models.BigIntegerField(default=0)
     claim = models.CharField(max_length=16, default="")
     claimed_until_ms = models.BigIntegerField(default=0)

@@ -6,7 +6,7 @@ returns or the alternate exchange.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple, Protocol
@@ -38,12 +38,23 @@ class SkipReason(StrEnum):
     CYCLE = "RabbitMQ would drop messages that at-least-once dead-lettering is holding in a cycle."
     TOO_MANY = f"A tap copies at most {MAX_COPIES} bindings."
     FORBIDDEN = "Warren’s management user has no permission to bind there."
+    ALTERNATE = "If the binding is removed, a tap would take messages from the alternate exchange."
+    TEMPORARY = "The binding leads to a temporary queue, which disappears when its client restarts."
 
 
 class BindingCopy(NamedTuple):
     exchange: str
     key: str
     arguments: tuple[tuple[str, str | int | bool], ...] = ()
+
+
+class Route(NamedTuple):
+    """Every message that matches `copy` is routed, so long as `queue` stays bound."""
+
+    copy: BindingCopy
+    queue: str
+    exchange_type: str
+    is_indirect: bool = False
 
 
 class Skipped(NamedTuple):
@@ -56,6 +67,7 @@ class Skipped(NamedTuple):
 class BindingSelection:
     copies: tuple[BindingCopy, ...] = ()
     skipped: tuple[Skipped, ...] = ()
+    routes: frozenset[Route] = frozenset()
 
 
 class Exchanges(Protocol):
@@ -65,10 +77,19 @@ class Exchanges(Protocol):
 
 
 def select_bindings(
-    bindings: Iterable[Binding], exchanges: Exchanges, cycles: frozenset[tuple[str, str]] = frozenset()
+    bindings: Iterable[Binding],
+    exchanges: Exchanges,
+    cycles: frozenset[tuple[str, str]] = frozenset(),
+    previous: Iterable[Route] = (),
+    find_risk: Callable[[Exchange, list[str]], SkipReason | None] = lambda *_: None,
 ) -> BindingSelection:
-    """Split a queue's or exchange's bindings. `cycles` has the (exchange, key) pairs that must not be copied."""
-    routes = _Routes(exchanges)
+    """Split a queue's or exchange's bindings. `cycles` has the (exchange, key) pairs that must not be copied.
+
+    The `previous` routes are checked even if others now cover them. `find_risk` gets a binding's source and queues.
+    """
+    downstream = _Routes(exchanges)
+    followed = {route.copy for route in previous if route.is_indirect}
+    routes: set[Route] = set()
     copies: dict[BindingCopy, None] = {}
     skipped: dict[Skipped, None] = {}
     # Queues come first, because they need no further requests.
@@ -76,25 +97,34 @@ def select_bindings(
         exchange = exchanges.find_exchange(binding.source)
         if exchange is None:
             continue
-        copy = _copy_binding(binding, get_routing_type(exchange))
+        kind = get_routing_type(exchange)
+        copy = _copy_binding(binding, kind)
+        reason = _check_exchange(exchange)
+        if reason or copy is None:
+            key = copy.key if copy else binding.routing_key
+            skipped[Skipped(reason or SkipReason.INEXACT, binding.source, key)] = None
+            continue
+        is_indirect = _leads_to_exchange(binding)
+        is_full = len(copies) >= MAX_COPIES
+        queues = []
+        if not is_indirect or copy in followed or not (is_full or copy in copies):
+            queues = downstream.find_queues(binding, get_key_pattern_for_binding(kind, copy.key))
+            routes.update(Route(copy, queue, kind, is_indirect) for queue in queues)
         if copy in copies:
             continue
-        reason = _check_exchange(exchange)
-        if reason is None:
-            if copy is None:
-                reason = SkipReason.INEXACT
-            elif (binding.source, binding.routing_key) in cycles:
-                reason = SkipReason.CYCLE
-            elif len(copies) >= MAX_COPIES:
-                reason = SkipReason.TOO_MANY
-            elif routes.reaches_queue(binding, get_key_pattern_for_binding(get_routing_type(exchange), copy.key)):
-                copies[copy] = None
-                continue
-        skipped[Skipped(reason or SkipReason.NO_QUEUE, binding.source, copy.key if copy else binding.routing_key)] = (
-            None
-        )
+        if (binding.source, binding.routing_key) in cycles:
+            reason = SkipReason.CYCLE
+        elif is_full:
+            reason = SkipReason.TOO_MANY
+        else:
+            reason = find_risk(exchange, queues) if queues else SkipReason.NO_QUEUE
+        if reason:
+            skipped[Skipped(reason, binding.source, copy.key)] = None
+        else:
+            copies[copy] = None
     covered = {(copy.exchange, copy.key) for copy in copies if not copy.arguments}
-    return BindingSelection(tuple(copies), tuple(one for one in skipped if (one.exchange, one.key) not in covered))
+    uncovered = tuple(one for one in skipped if (one.exchange, one.key) not in covered)
+    return BindingSelection(tuple(copies), uncovered, frozenset(routes))
 
 
 def is_application_binding(binding: Binding) -> bool:
@@ -147,18 +177,18 @@ class _Routes:
         self._exchanges = exchanges
         self._downstream: set[str] = set()
 
-    def reaches_queue(self, binding: Binding, key: Key) -> bool:
-        """Return whether every message that passes a binding with this key or pattern is sure to reach a queue."""
+    def find_queues(self, binding: Binding, key: Key) -> list[str]:
+        """Return the nearest queues, if every message with this key or pattern is sure to reach one of them."""
         pending = [binding]
         visited = {binding.source}
         while pending:
-            if not all(map(_leads_to_exchange, pending)):
-                return True
+            if queues := [one.destination for one in pending if not _leads_to_exchange(one)]:
+                return queues
             name = pending.pop().destination
             if name not in visited:
                 visited.add(name)
                 pending += self._list_certain_matches(name, key)
-        return False
+        return []
 
     def _list_certain_matches(self, name: str, key: Key) -> list[Binding]:
         if name not in self._downstream and len(self._downstream) >= MAX_DOWNSTREAM:

@@ -13,6 +13,7 @@ from brokers.messages.errors import TapError
 from brokers.messages.tap import queue
 from brokers.messages.tap.bindings import BindingCopy
 from brokers.messages.tap.buffer import TapBuffer, TokenBucket
+from brokers.messages.tap.custody import Custody
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, Table
@@ -31,19 +32,23 @@ _UNACKED_BYTES: Final = 16 << 20
 _BACKLOG_INTERVAL_S: Final = 0.25
 # A message that was routed to a deleted queue is nacked, so those in flight get time to arrive.
 _SETTLE_S: Final = 0.25
-_TOO_FAST: Final = "Messages arrived faster than Warren could read them."
+_DRAIN_S: Final = 3.0
+TOO_FAST: Final = "Messages arrived faster than Warren could read them."
 _TAG: Final = TAP_CONSUMER_TAG.encode()
 
 
 class TapConsumer:
     """Use from one thread. Other threads may read `bound` and `forbidden`. All methods raise BrokerError."""
 
-    def __init__(self, connection: Connection, name: str, buffer: TapBuffer, *, is_stream: bool) -> None:
+    def __init__(
+        self, connection: Connection, name: str, buffer: TapBuffer, custody: Custody, *, is_stream: bool
+    ) -> None:
         self.bound: frozenset[BindingCopy] = frozenset()
         self.forbidden: frozenset[BindingCopy] = frozenset()
         self._connection = connection
         self._name = name.encode()
         self._buffer = buffer
+        self._custody = custody
         self._is_stream = is_stream
         self._rate = TokenBucket(MAX_RATE, MAX_RATE * _BURST_S)
         self._byte_rate = TokenBucket(MAX_BYTE_RATE, MAX_BYTE_RATE * _BURST_S)
@@ -97,18 +102,35 @@ class TapConsumer:
         else:
             self.bound |= {copy}
 
-    def remove_queue(self) -> None:
-        if self._is_stream:
-            return
-        # This removes all bindings at once.
-        self._connection.get_request_channel().delete_exchange(self._name)
+    def drain(self) -> bool:
+        """Receive the messages that were routed to the tap until now. Return False if that takes too long."""
         settled_at = clock.monotonic() + _SETTLE_S
         while clock.monotonic() < settled_at:
             self.receive(0.05)
+        goal = None
+        while self._channel.error is None and not self._channel.cancelled and clock.monotonic() < settled_at + _DRAIN_S:
+            ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._name)
+            # The reply to this request follows the deliveries that have already left the queue.
+            self._channel.set_prefetch(self._prefetch)
+            goal = goal or self._buffer.received + ready
+            if not ready or self._buffer.received >= goal:
+                return True
+            self.receive(0.05)
+        return False
+
+    def remove_queue(self) -> bool:
+        """Return whether all of the queue's messages were received."""
+        if self._is_stream:
+            return True
+        # This removes all bindings at once.
+        self._connection.get_request_channel().delete_exchange(self._name)
+        is_drained = self.drain()
         if self._channel.error is None:
             self._channel.cancel_consumer(_TAG)
             self.receive()
-        self._buffer.count_unread(self._connection.get_request_channel().delete_queue(self._name, only_empty=False))
+        unread = self._connection.get_request_channel().delete_queue(self._name, only_empty=False)
+        self._buffer.count_unread(unread)
+        return is_drained and not unread
 
     def _subscribe(self) -> None:
         offset = ((b"x-stream-offset", Field("S", b"next")),) if self._is_stream else ()
@@ -119,6 +141,8 @@ class TapConsumer:
         self._recent_count += 1
         self._recent_bytes += delivery.size
         self._buffer.add(delivery)
+        if not self._is_stream:
+            self._custody.add(delivery)
         if self._prefetch:
             self._unacked_tag = delivery.tag
 
@@ -139,12 +163,12 @@ class TapConsumer:
         self._channel.set_prefetch(self._prefetch)
         self._full_windows = self._full_windows + 1 if self._recent_count >= self._prefetch / 2 else 0
         if self._full_windows > _MAX_FULL_WINDOWS:
-            raise TapError(_TOO_FAST)
+            raise TapError(TOO_FAST)
 
     def _check_backlog(self, average_size: int) -> None:
         ready, _ = self._connection.get_request_channel().fetch_queue_counts(self._name)
         if ready > queue.MAX_LENGTH // 4 or ready * average_size > queue.MAX_BYTES // 2:
-            raise TapError(_TOO_FAST)
+            raise TapError(TOO_FAST)
         prefetch = max(1, _UNACKED_BYTES // average_size) if average_size > _LARGEST_AUTO_ACKED else 0
         if not self._prefetch / 2 <= prefetch <= self._prefetch * 2:
             self._channel.cancel_consumer(_TAG)

@@ -19,6 +19,7 @@ class TapPlan:
     summary: str
     blind_spots: tuple[str, ...] = ()
     risks: tuple[str, ...] = ()
+    omits_risky_routes: bool = False
 
     @property
     def refusal(self) -> str:
@@ -33,10 +34,12 @@ def build_plan(source: TapSource, forbidden: Collection[BindingCopy] = ()) -> Ta
     copies = [copy for copy in selection.copies if copy not in forbidden]
     refused = [Skipped(SkipReason.FORBIDDEN, one.exchange, one.key) for one in selection.copies if one in forbidden]
     blind_spots = tuple(_describe_blind_spots(source, (*selection.skipped, *refused)))
+    omits_risky = any(one.reason in {SkipReason.ALTERNATE, SkipReason.TEMPORARY} for one in selection.skipped)
     if not copies:
-        return TapPlan(False, f"This {source.target.kind} has no binding that a tap can copy.", blind_spots)
+        summary = f"This {source.target.kind} has no binding that a tap can copy{' safely' if omits_risky else ''}."
+        return TapPlan(False, summary, blind_spots, omits_risky_routes=omits_risky)
     summary = f"A tap (a temporary queue) gets a copy of each message routed through {_join_bindings(copies)}."
-    return TapPlan(True, summary, blind_spots, tuple(_describe_risks(source)))
+    return TapPlan(True, summary, blind_spots, tuple(_describe_risks(source)), omits_risky)
 
 
 def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> Iterator[str]:
@@ -49,16 +52,17 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
         yield "Messages that match no binding. They are still returned, dropped or sent to the alternate exchange."
     if source.interrupted:
         names = escape_bidi_controls(join_names(sorted(source.interrupted)))
-        yield f"Several seconds of messages through {names}, after the exchange or the tap’s binding was deleted."
+        yield f"Several seconds of messages through {names}, while a queue, exchange or binding was being deleted."
     if source.policy_warning:
         yield source.policy_warning
 
 
 def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
-        "If anyone deletes a binding or its queue, messages that only that binding matched can be lost for about "
-        f"{math.ceil(source.check_interval_s)} s (15 s if Warren hangs), instead of being returned or sent to an "
-        "alternate exchange."
+        "If anyone deletes a binding or its queue, messages that only that binding matched go to the tap for about "
+        f"{math.ceil(source.check_interval_s)} s, instead of being returned or sent to an alternate exchange. Warren "
+        "keeps them as safety copies, up to a limit. They are lost without notice if the binding is back within that "
+        "time, or if Warren is killed or hangs."
     )
     yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
     if source.is_cluster:

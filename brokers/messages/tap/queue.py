@@ -54,7 +54,7 @@ def check_policies(policies: VhostPolicies, vhost: str, name: str) -> str:
         ("queue", policies.operator_policies),
         ("exchange", policies.policies),
     ):
-        for policy in _list_effective_policies(candidates, vhost, kind, name, policies.version):
+        for policy in list_effective_policies(candidates, vhost, kind, name, policies.version):
             for key, value in policy.keys.items():
                 if not key.startswith(_HARMLESS_KEYS):
                     raise TapError(
@@ -69,9 +69,7 @@ def check_policies(policies: VhostPolicies, vhost: str, name: str) -> str:
     return warning
 
 
-def _list_effective_policies(
-    policies: Iterable[Policy], vhost: str, kind: str, name: str, version: str
-) -> list[Policy]:
+def list_effective_policies(policies: Iterable[Policy], vhost: str, kind: str, name: str, version: str) -> list[Policy]:
     """RabbitMQ may pick any of the matching policies with the highest priority."""
     matching = [one for one in policies if find_matching_policy([one], vhost, name, kind=kind, version=version)]
     highest = max((one.priority for one in matching), default=0)

@@ -37,7 +37,9 @@ def acquire_slot(broker: Broker, vhost: str, exchange: str) -> Lease:
     clean_up_abandoned_taps(broker.pk)
     for number in range(MAX_TAPS):
         row = TapSlot.objects.filter(pk=TapSlot.objects.get_or_create(broker=broker, number=number)[0].pk)
-        if lease := acquire_lease(row, LEASE_MS, where=Q(exchange=""), vhost=vhost, exchange=exchange):
+        if lease := acquire_lease(
+            row, LEASE_MS, where=Q(exchange=""), vhost=vhost, exchange=exchange, release_requests=0
+        ):
             return lease
     raise TapError(f"{broker.name} already has {MAX_TAPS} taps, which is the limit. The audit log shows who has them.")
 

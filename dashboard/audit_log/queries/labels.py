@@ -93,6 +93,7 @@ _LABELS: Final = {
     "letters.disable_replay_protection": "Disable replay protection",
     "letters.take": "Archive messages",
     "letters.tap": "Watch messages live",
+    "letters.tap_copies": "Keep a live tap’s safety copies",
     "letters.view_scan": "View scanned messages",
     "load.run": "Run load test",
     "load.stop": "Stop load test",

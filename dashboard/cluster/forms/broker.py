@@ -77,6 +77,7 @@ class BrokerForm(Form):
         "Warren shows a “Production” label next to this broker's name. To start a load test, you must type the "
         "broker's name.",
     )
+    taps_disabled = Checkbox("Disable live taps", "Nobody can watch this broker's messages live. Running taps stop.")
     management_url = _ManagementUrlField(
         "Management URL",
         "Enter the URL or host of any node, or of a load balancer. Without a scheme, Warren uses https, except for "

@@ -6,13 +6,15 @@ import signal
 import sys
 import threading
 from argparse import Namespace
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.tap import MAX_DURATION_S
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
+
+_SEE_TIMELINE = "If a binding disappeared during the tap, Warren’s timeline lists the safety copies."
 
 
 def run_remote_tail(client: Client, options: Namespace) -> int:
@@ -22,8 +24,16 @@ def run_remote_tail(client: Client, options: Namespace) -> int:
     return print_tail(client.get(f"{path}/plan", **target), client.stream_json_lines(path, target | body), options)
 
 
-def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespace) -> int:
-    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
+def print_tail(
+    plan: Json,
+    events: Generator[Json, None, None],
+    options: Namespace,
+    get_safety_notice: Callable[[], str] = lambda: _SEE_TIMELINE,
+) -> int:
+    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap.
+
+    `get_safety_notice` is called if the tap ends without a last status.
+    """
     if options.duration > MAX_DURATION_S:
         raise CliError("--duration can be at most 1h.")
     _print_coverage(plan)
@@ -41,12 +51,16 @@ def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespa
                     sys.stdout.flush()
                     printed += 1
                 elif "status" in event:
-                    _print_changes(status, event["status"])
+                    before = status
                     status = event["status"]
+                    _print_changes(before, status)
     except KeyboardInterrupt:
         missed = f", and missed at least {status['missed']:,}" if status["missed"] else ""
         print_to_stderr(f"Stopped. Printed {format_message_count(printed)}{missed}.")
         raise
+    finally:
+        if status["state"] == "running" and (notice := get_safety_notice()):
+            print_to_stderr(notice)
     if status["state"] != "ended":
         raise CliError("The connection to Warren ended, which stopped the tap.")
     return int(status["failed"] or bool(status["missed"]))
@@ -59,6 +73,10 @@ def _print_coverage(plan: Json) -> None:
 
 
 def _print_changes(before: Json, status: Json) -> None:
+    # Older servers send no notice.
+    notice = status.get("safety_notice")
+    if notice and (notice != before.get("safety_notice") or status["state"] == "ended"):
+        print_to_stderr(escape_for_terminal(notice))
     if status["state"] == "ended":
         print_to_stderr(escape_for_terminal(status["end_reason"]))
         if before["state"] == "running" or status["received"]:

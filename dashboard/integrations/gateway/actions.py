@@ -13,6 +13,7 @@ from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
 from brokers.messages.peek_report import PeekReport
 from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.registry.models import Broker
@@ -66,16 +67,19 @@ def send_and_audit_broker_request(
     intent = {"names": dict(names), "body": _summarize_body_for_audit(route.action, body)}
     needs = None if permission else Role.ADMINISTRATOR
     try:
-        with act(
-            actor,
-            route.action,
-            needs=needs,
-            permission=permission,
-            broker=broker,
-            vhost=vhost,
-            subject=subject,
-            intent=intent,
-        ) as done:
+        with (
+            act(
+                actor,
+                route.action,
+                needs=needs,
+                permission=permission,
+                broker=broker,
+                vhost=vhost,
+                subject=subject,
+                intent=intent,
+            ) as done,
+            release_taps(broker, vhost, route.action),
+        ):
             if route.action in _EMPTIES:
                 check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])

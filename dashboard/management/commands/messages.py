@@ -139,7 +139,8 @@ def _tail_messages(broker: Broker, options: Namespace) -> int:
         with closing(iter_event_batches(session, options.search, options.count)) as batches:
             yield from chain.from_iterable(batches)
 
-    return print_tail(asdict(preview_tap(actor.rights, broker, target)), iter_events(), options)
+    plan = asdict(preview_tap(actor.rights, broker, target))
+    return print_tail(plan, iter_events(), options, session.copies.describe)
 
 
 def _run_copies_verb(broker: Broker, options: Namespace) -> None:

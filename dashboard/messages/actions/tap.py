@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,9 +21,10 @@ from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.buffer import TapBuffer
 from brokers.messages.tap.due_check import LEASE_MS
 from brokers.messages.tap.plan import TapPlan, build_plan
+from brokers.messages.tap.release import ReleaseResponder
 from brokers.messages.tap.running import Tap
 from brokers.messages.tap.slots import acquire_slot, release_slot, remove_exchange
-from brokers.messages.tap.source import TapSource, TapTarget
+from brokers.messages.tap.source import TapSource, TapTarget, require_taps_enabled
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -31,6 +33,7 @@ from dashboard.accounts.guards import RefusedError, require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.reveal import authorize_reveal
+from dashboard.messages.actions.tap_copies import MAX_KEPT, CopyKeeper
 
 _CLEANUP_S: Final = 15
 _ACCESS_INTERVAL_S: Final = 0.5
@@ -75,6 +78,7 @@ class TapSession:
     def __init__(self, actor: Actor, request: TapRequest, reload_rights: Callable[[], Rights]) -> None:
         self.request = request
         self.buffer = TapBuffer()
+        self.copies = CopyKeeper(actor, request.broker, request.target.vhost)
         self.tap: Tap | None = None
         self.end_reason = ""
         self.error: Exception | None = None
@@ -145,11 +149,13 @@ class TapSession:
             try:
                 self.tap = self._prepare_tap()
                 slot = acquire_slot(self.request.broker, target.vhost, self.tap.source.tap_name)
-                try:
+                with ExitStack() as cleanup:
+                    # These run last to first, however the tap ends.
+                    cleanup.callback(self.copies.keep, self.tap.custody)
+                    cleanup.callback(self.tap.finish)
+                    cleanup.callback(self._clean_up, self.tap, slot)
                     with self.tap:
-                        self._supervise(slot)
-                finally:
-                    self._clean_up(self.tap, slot)
+                        self._supervise(self.tap, slot)
             except (TapError, BrokerError) as error:
                 if self.has_started:
                     done.add_details(received=self.buffer.received)
@@ -186,9 +192,14 @@ class TapSession:
                 f"may be getting nacks. To end those now, delete the exchange {name} through another node."
             )
 
-    def _supervise(self, slot: Lease) -> None:
+    def _supervise(self, tap: Tap, slot: Lease) -> None:
+        releases = ReleaseResponder(tap, slot)
         renewed_at = 0.0
         while not self._stopping.wait(0.1):
+            releases.poll()
+            self.copies.keep(tap.custody)
+            if self.copies.counts.not_kept or self.copies.counts.kept >= MAX_KEPT:
+                raise TapError("The tap stopped, because Warren can’t keep more safety copies for it.")
             now = clock.monotonic()
             if not self.has_access():
                 raise TapError("The permission to watch these messages was revoked, or the session ended.")
@@ -198,5 +209,6 @@ class TapSession:
                 self.stop(f"Reached the time limit of {format_duration(self.request.duration_s)}.")
             if now - renewed_at > LEASE_MS / 4000:
                 renewed_at = now
+                require_taps_enabled(self.request.broker)
                 if not slot.renew():
                     raise TapError("The broker was removed from Warren, or another tap took this one’s place.")

@@ -13,7 +13,6 @@ import msgspec
 
 from brokers.core import clock
 from brokers.messages.content.decoding.body import BodyForm
-from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.scans.extract import extract_index_entry
 from brokers.messages.scans.query import match_entries
@@ -23,6 +22,7 @@ from brokers.rabbitmq.amqp.properties import NONE, decode_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from dashboard.core.api.schemas import format_timestamp
 from dashboard.messages.actions.tap import TapSession
+from dashboard.messages.actions.tap_copies import find_queue_with_decoder
 
 # One read uses this much CPU time, so that heavy traffic can't occupy a web process.
 _READ_S: Final = 0.08
@@ -34,7 +34,8 @@ _STATUS_INTERVAL_S: Final = 5.0
 class TapStatus:
     """Each received message is shown, not matching, missed or still waiting.
 
-    For `unbound_s` seconds, the tap received nothing, to spare the broker.
+    For `unbound_s` seconds, the tap received nothing, to spare the broker. `safety_copies` and `not_kept` (None if
+    unknown) count the messages that may have reached only the tap, and `safety_notice` describes them.
     """
 
     state: Literal["starting", "running", "ended"]
@@ -48,6 +49,9 @@ class TapStatus:
     blind_spots: tuple[str, ...]
     end_reason: str
     failed: bool
+    safety_copies: int
+    not_kept: int | None
+    safety_notice: str
 
 
 class TapFeed:
@@ -86,6 +90,7 @@ class TapFeed:
         # Read this first, so that the counts of an ended tap are final.
         has_ended = session.ended.is_set()
         running: Literal["starting", "running"] = "running" if session.has_started else "starting"
+        copies = session.copies.counts
         return TapStatus(
             state="ended" if has_ended else running,
             received=session.buffer.received,
@@ -98,6 +103,9 @@ class TapFeed:
             blind_spots=session.tap.plan.blind_spots if session.tap else (),
             end_reason=session.end_reason if has_ended else "",
             failed=session.error is not None,
+            safety_copies=copies.kept,
+            not_kept=None if copies.has_uncounted else copies.not_kept,
+            safety_notice=copies.describe(),
         )
 
     def _choose_reader(self, reader: ContentReader, message: TappedMessage) -> ContentReader:
@@ -111,9 +119,7 @@ class TapFeed:
         except CodecError:
             headers = ()
         queues = self.session.tap.source.router.find_destination_queues(target.name, key, headers)
-        decoders = reader.settings.decoders
-        with_rule = (name for name in sorted(queues) if decoders.select_decoder(BodyHints(queues=(name,))))
-        return replace(reader, queue=next(with_rule, ""))
+        return replace(reader, queue=find_queue_with_decoder(reader, queues))
 
 
 def serialize_message(message: TappedMessage, content: Content) -> dict[str, Any]:

@@ -83,6 +83,9 @@ def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpR
     last one has the `state` `ended`, with `end_reason`, `failed` and the number of `missed` messages. If you
     can't keep up, the tap also stops copying at times, for a total of `unbound_s` seconds.
 
+    If Warren sees a copied binding disappear, `safety_copies` and `not_kept` (null if unknown) count the messages that
+    may have reached only the tap, and `safety_notice` describes them.
+
     Closing the connection stops the tap.
     """
     plan = plan_tap(request, broker_id, body)

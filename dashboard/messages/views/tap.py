@@ -24,7 +24,8 @@ from dashboard.messages.views.tap_viewer import MAX_LISTED
 def tap_page(request: HttpRequest, broker_id: int, kind: Literal["queue", "exchange"]) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    target = TapTarget(request.GET.get("vhost", ""), kind, request.GET.get("name", ""))
+    skip_risky_routes = request.GET.get("routes") != "all"
+    target = TapTarget(request.GET.get("vhost", ""), kind, request.GET.get("name", ""), skip_risky_routes)
     require_vhost_access(rights, broker, target.vhost)
     may_reveal = rights.has_permission(Permission.REVEAL, broker.pk, target.vhost)
     context: dict[str, Any] = {

@@ -8,6 +8,7 @@ from typing import Any, Final, Self
 
 from brokers.core import clock
 from brokers.messages.scans.job import discard_scans
+from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.operations.calls import (
     Change,
@@ -90,17 +91,18 @@ class StepRunner:
         change = self.calls.prepare_change(step)
         check_change_is_safe(self.broker, change)
         undo = self.calls.plan_undo(change).steps if with_undo else ()
-        # The count comes last, so that as little time as possible passes before the call.
-        losses, deleted = self._verify_loss_was_confirmed(step)
-        row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
-        try:
-            self._send_change(change, losses, row)
-        except OutcomeUnknownError as error:
-            self._wait_until_change_is_applied(change, step, row, error)
-        except BrokerError:
-            row.delete()
-            delete_affected_object_records(self.entry_id, position)
-            raise
+        with release_taps(self.broker, change.values.get("vhost", ""), step.operation):
+            # The count comes last, so that as little time as possible passes before the call.
+            losses, deleted = self._verify_loss_was_confirmed(step)
+            row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
+            try:
+                self._send_change(change, losses, row)
+            except OutcomeUnknownError as error:
+                self._wait_until_change_is_applied(change, step, row, error)
+            except BrokerError:
+                row.delete()
+                delete_affected_object_records(self.entry_id, position)
+                raise
         self._record_changes_in_audit_log(change, row)
         if step.operation in {"queue.purge", "queue.delete"}:
             # The scan would still show the deleted messages.
@@ -253,7 +255,8 @@ class StepRunner:
             row.state, row.problem = State.UNKNOWN, _INTERRUPTED
             row.save()
             return row
-        self.calls.send(change)
+        with release_taps(self.broker, change.values.get("vhost", ""), step.operation):
+            self.calls.send(change)
         self._record_changes_in_audit_log(change, row)
         return self._mark_audit_step_done(row)
 

@@ -8,6 +8,7 @@ from typing import Final
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.auto_scans.collected import load_collected_counts
+from brokers.messages.tap.release import UNBINDING_OPERATIONS
 from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
@@ -43,13 +44,9 @@ def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterat
 
 def describe_running_taps(broker: Broker, steps: Sequence[Step]) -> Iterator[str]:
     """Yield a warning if the steps remove bindings that a live tap may have copied."""
-    unbinding = {"queue.delete", "exchange.delete", "binding.delete"}
-    vhosts = {step.values["vhost"] for step in steps if step.operation in unbinding}
+    vhosts = {step.values["vhost"] for step in steps if step.operation in UNBINDING_OPERATIONS}
     if vhosts and vhosts & list_tapped_vhosts(broker.pk, clock.now_ms()):
-        yield (
-            "Someone is watching messages live in this vhost (see the audit log). Until the tap follows this change, "
-            "unroutable messages can be lost instead of returned or sent to an alternate exchange."
-        )
+        yield "Someone is watching messages live in this vhost. Warren pauses the tap during this change."
 
 
 def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> Iterator[str]:

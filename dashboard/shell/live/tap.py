@@ -110,7 +110,8 @@ class SocketTap:
         actor = self._load_actor()
         broker = get_broker_or_404(actor.rights, start.broker)
         require_vhost_access(actor.rights, broker, start.vhost)
-        request = TapRequest(broker, TapTarget(start.vhost, start.kind, start.name), reveal=start.reveal)
+        target = TapTarget(start.vhost, start.kind, start.name, start.skip_risky_routes)
+        request = TapRequest(broker, target, reveal=start.reveal)
         return TapSession(actor, request, lambda: self._load_actor().rights)
 
     async def _call(self, work: Callable[[], T]) -> T:

@@ -47,6 +47,8 @@ def get_changed_object_url(broker_id: int, vhost: str, action: str, name: str) -
         return ""
     if area in {"queue", "consumers", "replica", "retry"}:
         return build_queue_url(broker_id, vhost, name)
+    if action == "letters.tap_copies":
+        return reverse("pages:safety_copies", args=[broker_id], query={"vhost": vhost, "name": name})
     if area == "exchange":
         return build_exchange_url(broker_id, vhost, name)
     if area in {"policy", "operator_policy"}:

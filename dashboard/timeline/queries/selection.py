@@ -23,7 +23,7 @@ from dashboard.timeline.queries.event import Category
 
 Detail = TypeVar("Detail", QueueDetail, VhostDetail)
 MESSAGE_ACTIONS: Final = frozenset(
-    {"queue.purge", "letters.purge", "messages.get", "messages.publish"}
+    {"queue.purge", "letters.purge", "messages.get", "messages.publish", "letters.tap_copies"}
     | {f"letters.{verb}" for verb in ("replay", "take", "put_back", "discard", "publish", "archive", "delete", "edit")}
 )
 _OBJECT_KINDS: Final = ("queue", "exchange", *POLICY_KINDS)
