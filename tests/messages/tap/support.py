@@ -7,14 +7,18 @@ import sys
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pika
 
+from brokers.messages.safety_copies import get_safety_copies
 from brokers.messages.tap.source import TapTarget
-from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor
+from dashboard.accounts.rights import load_rights
 from dashboard.messages.actions.tap import TapRequest, TapSession
 from dashboard.messages.actions.tap_feed import TapFeed
+from tests.support.messages.archive import read_body
 from tests.support.waiting import wait_until
 
 
@@ -56,6 +60,49 @@ def publish(channel, exchange, key, body=b"", headers=None):
     except pika.exceptions.NackError:
         return "nacked"
     return "confirmed"
+
+
+@contextmanager
+def publish_numbers(broker, vhost, first=0):
+    """Keep publishing to `orders`, and yield the outcomes by body."""
+    outcomes = {}
+    stopping = threading.Event()
+
+    def run():
+        with broker.connect(vhost) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            while not stopping.wait(0.005):
+                body = b"%d" % (first + len(outcomes))
+                outcomes[body] = publish(channel, "orders", "order.new", body)
+
+    with ThreadPoolExecutor() as pool:
+        publishing = pool.submit(run)
+        try:
+            yield outcomes
+        finally:
+            stopping.set()
+        publishing.result()
+
+
+def wait_for_publishes(outcomes):
+    goal = len(outcomes) + 20
+    wait_until(lambda: len(outcomes) >= goal, 30, "more messages are published")
+
+
+def drain(channel, queue):
+    return list(iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None))
+
+
+def read_safety_copies():
+    return [read_body(row) for row in get_safety_copies().order_by("pk")]
+
+
+def as_member(user):
+    return {
+        "actor": Actor(load_rights(user), ActionSource.PAGE, user.username),
+        "reload_rights": lambda: load_rights(user),
+    }
 
 
 @contextmanager

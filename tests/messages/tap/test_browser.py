@@ -15,11 +15,12 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.messages.tap.support import (
-    declare_orders,
     list_leftovers,
     list_tap_bindings,
     publish,
+    publish_numbers,
     run_tail,
+    wait_for_publishes,
 )
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.builders import PASSWORD
@@ -46,11 +47,6 @@ def server(make_dashboard, any_broker):
     api.put(f"{server.url}/api/v1/trace-link", json=template).raise_for_status()
     yield server
     server.stop()
-
-
-@pytest.fixture
-def channel(amqp):
-    return declare_orders(amqp.channel())
 
 
 def publish_order(channel, number):
@@ -215,3 +211,51 @@ def test_tail_prints_json_lines_that_can_be_published(server, any_broker, vhost,
         tail.send_signal(signal.SIGTERM)
         assert tail.wait(30) == 130
     wait_until(lambda: not list_leftovers(any_broker, vhost), 20, "the tap ends with its command")
+
+
+def test_page_includes_risky_routes_after_a_warning_and_reports_copies(page, server, any_broker, vhost, channel):
+    channel.exchange_declare("guarded", arguments={"alternate-exchange": "amq.fanout"})
+    channel.queue_bind("work", "guarded", "k")
+    sign_in_page(page, server)
+    page.goto(f"{server.url}/brokers/1/queue/live?vhost={vhost}&name=work")
+    page.get_by_role("button", name="Start watching").click()
+    expect(page.locator("#tap-state")).to_have_text("Watching")
+    assert list_tap_bindings(any_broker, vhost) == [("orders", "order.*")]
+    page.get_by_role("button", name="Stop", exact=True).click()
+    page.get_by_role("link", name="Include risky routes").click()
+    expect(page.get_by_text("Risky routes are included")).to_be_visible()
+    page.get_by_role("button", name="Start watching").click()
+    expect(page.locator("#tap-state")).to_have_text("Watching")
+    assert ("guarded", "k") in list_tap_bindings(any_broker, vhost)
+    unbind_during_traffic(any_broker, vhost, channel)
+    expect(page.locator("#tap-copies")).to_contain_text("Copies may be duplicates")
+    assert find_axe_violations(page) == []
+    page.goto(server.url + page.get_by_role("link", name="View the safety copies").get_attribute("href"))
+    expect(page.locator("#safety-copies")).to_contain_text("A live tap may have been")
+
+
+def unbind_during_traffic(broker, vhost, channel):
+    with publish_numbers(broker, vhost) as outcomes:
+        wait_for_publishes(outcomes)
+        channel.queue_unbind("work", "orders", "order.*")
+        wait_for_publishes(outcomes)
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_tail_reports_safety_copies(server, any_broker, vhost, channel, is_remote):
+    remote = {"WARREN_URL": server.url, "WARREN_TOKEN": server.token()} if is_remote else {}
+    with run_tail(server, "shop", vhost, "work", "--duration=8s", **remote) as tail:
+        unbind_during_traffic(any_broker, vhost, channel)
+        if not is_remote:
+            tail.send_signal(signal.SIGTERM)
+        assert "Copies may be duplicates" in tail.communicate(timeout=30)[1]
+
+
+@pytest.mark.parametrize("path", ["bindings/{}/e/orders/q/work/order.*", "queues/{}/work"])
+def test_gateway_releases_a_tap_in_another_process(server, vhost, channel, path):
+    api = server.api(server.token())
+    with run_tail(server, "shop", vhost, "orders", "--exchange") as tail:
+        api.delete(f"{server.url}/rabbitmq/shop/api/{path.format(vhost)}").raise_for_status()
+        assert publish(channel, "orders", "order.new") == "returned"
+        tail.send_signal(signal.SIGTERM)
+        assert tail.wait(30) == 130

@@ -18,11 +18,12 @@ from brokers.messages.tap.slots import MAX_TAPS, list_tapped_vhosts
 from brokers.problems.detection.clients.drop_counts import Traffic, attribute_drops
 from brokers.rabbitmq.definitions.document import read_definitions
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor
+from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Grant
-from dashboard.accounts.rights import Role, load_rights
+from dashboard.accounts.rights import Role
 from dashboard.operations.actions.operations import preview_operation
 from tests.messages.tap.support import (
+    as_member,
     declare_orders,
     list_leftovers,
     list_tap_bindings,
@@ -37,23 +38,6 @@ from tests.support.waiting import wait_until
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
-
-
-@pytest.fixture
-def here(broker):
-    return register_test_broker(broker, "shop")
-
-
-@pytest.fixture
-def channel(amqp):
-    return declare_orders(amqp.channel())
-
-
-def as_member(user):
-    return {
-        "actor": Actor(load_rights(user), ActionSource.PAGE, user.username),
-        "reload_rights": lambda: load_rights(user),
-    }
 
 
 def test_tap_gets_copies_is_audited_and_leaves_nothing(broker, here, vhost, channel):

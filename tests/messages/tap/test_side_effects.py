@@ -22,6 +22,7 @@ from tests.messages.tap.support import (
     list_tap_queues,
     publish,
     read_bodies,
+    read_safety_copies,
     run_tail,
     set_policy,
     watch,
@@ -192,6 +193,7 @@ def test_removed_binding_is_followed_during_confirmed_publishing(node):
     print(node.version, f"binding removed: {dict(counts)}, {not_returned} not returned within {delay:.2f} s")
     assert not counts["nacked"]
     assert not_returned < 3000
+    assert len(read_safety_copies()) >= not_returned
 
 
 def test_starting_and_stopping_causes_no_nack(node):

@@ -1,0 +1,18 @@
+"""Fixtures for taps on real brokers."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.messages.tap.support import declare_orders
+from tests.support.messages.dead_letters import register_test_broker
+
+
+@pytest.fixture
+def here(broker):
+    return register_test_broker(broker, "shop")
+
+
+@pytest.fixture
+def channel(amqp):
+    return declare_orders(amqp.channel())
