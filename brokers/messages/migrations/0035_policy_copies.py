@@ -6,7 +6,7 @@ from django.db import migrations, models
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("letters", "0033_tap_slots"),
+        ("letters", "0034_tap_release"),
         ("registry", "0010_history_indexes"),
     ]
 
