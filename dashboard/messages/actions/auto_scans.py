@@ -104,12 +104,12 @@ def save_rule(
     queues: Collection[QueueKey] = (),
     *,
     allow_policy: bool = False,
-    accepted: Collection[QueueKey] | None = None,
+    accepted: Collection[QueueKey] = (),
 ) -> RuleChange:
     """Save a rule from `load_rule`, after checking `queues` on the broker.
 
     Only these queues get a policy, and only they start to be collected. One with another reader stays stopped unless it
-    is `accepted`, which by default means that it had already stopped. Raises RefusedError and ActionRefusedError.
+    is `accepted`. Raises RefusedError and ActionRefusedError.
     """
     collects = rule.mode == FollowMode.COLLECT
     options = {"mode": rule.mode, "raise_delivery_counts": rule.raise_delivery_counts}
@@ -126,9 +126,6 @@ def save_rule(
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if rule.raise_delivery_counts:
             done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
-    if accepted is None:
-        yielded = get_collected_queues().filter(broker=rule.broker).exclude(other_reader="")
-        accepted = set(yielded.values_list("vhost", "queue"))
     _set_up_queues(actor, saved, checked, accepted)
     if collects:
         start_collecting(rule.broker_id)

@@ -70,7 +70,7 @@ class PreviewedQueue(Schema):
     retention_ms: int | None = Field(description="The queue's message TTL, after which collected messages are deleted.")
     raises_delivery_counts: bool = Field(description="Whether scans require `raise_delivery_counts`.")
     other_reader: str | None = Field(
-        description="Who else reads the queue. Collecting then starts stopped, and a second confirmation resumes it."
+        description="Who else reads the queue. Collecting then requires `accept_other_readers`."
     )
     unknown_readers: str | None = Field(description="Why Warren can miss other readers.")
     scan: ModeVerdict
@@ -99,6 +99,9 @@ class NewAutoScanRule(RulePatterns, StrictSchema):
     )
     allow_policy: bool = Field(
         default=False, description="Remove the delivery limits of `queues` with a permanent policy for each."
+    )
+    accept_other_readers: bool = Field(
+        default=False, description="Collect `queues` although another client reads them, and take its messages."
     )
     put_back: bool = Field(default=False, description=_PUT_BACK)
 
@@ -167,7 +170,8 @@ def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[SavedAutoSca
     rule.mode = body.mode or rule.mode
     rule.raise_delivery_counts = body.raise_delivery_counts
     queues = [(one.vhost, one.queue) for one in body.queues]
-    change = acting.save_rule(actor, rule, queues, allow_policy=body.allow_policy)
+    accepted = queues if body.accept_other_readers else []
+    change = acting.save_rule(actor, rule, queues, allow_policy=body.allow_policy, accepted=accepted)
     if body.put_back:
         _put_back(actor, broker, change.stopped)
     return Status(HTTPStatus.CREATED, _serialize_rule(rule))

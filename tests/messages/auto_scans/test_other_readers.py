@@ -107,7 +107,7 @@ def test_a_get_job_keeps_its_messages_until_a_confirmation(broker, site, clock, 
     assert run_get_job(site, auto_ack=auto_ack) == 50
 
     # RabbitMQ counts the job's last run only after this confirmation.
-    confirm_collecting(site.broker, site.vhost, QUEUE)
+    confirm_collecting(site.broker, site.vhost, QUEUE, accepts=True)
     check_later(site, clock, 20)
     assert offer(site, 5) == 0
     check_later(site, clock)
@@ -116,6 +116,15 @@ def test_a_get_job_keeps_its_messages_until_a_confirmation(broker, site, clock, 
     assert run_get_job(site, auto_ack=auto_ack) == 1
     wait_for_statistics(site)
     assert offer(site, 5) == 5
+
+
+def test_reads_from_before_an_upgrade_do_not_stop_collecting(site):
+    start(site)
+    publish(site, 1)
+    assert run_get_job(site, auto_ack=True) == 1
+    wait_for_statistics(site)
+    CollectedQueue.objects.update(checked_ms=0, read_counters=None)
+    assert offer(site, 5) == 0
 
 
 def test_an_hourly_job_that_always_finds_the_queue_empty_gets_its_turn(broker, site, clock):
@@ -163,7 +172,10 @@ def test_a_listener_keeps_its_messages_during_a_deploy(broker, site):
     [problem] = run_detector(DETECTOR, site.broker).findings
     assert "a message TTL of 1 h and a max-length of 1,000" in problem.detail
     assert ("administrator confirms" in problem.advice, problem.delay_ms) == (True, 0)
+    # A provisioning script repeats its request.
     confirm_collecting(site.broker, site.vhost, QUEUE)
+    assert offer(site, 1) == 31
+    confirm_collecting(site.broker, site.vhost, QUEUE, accepts=True)
     assert offer(site, 1) == 0
 
 
@@ -259,6 +271,13 @@ def test_the_recommended_users_collect_and_find_a_shovel(transactional_db, tmp_p
         assert offer(site, 3) == 0
         dialog = open_dialog(site, make_user("maya", Role.ADMINISTRATOR), QUEUE)
         assert ("can miss other readers" in dialog.text) != statistics
+        with site.connection.channel() as listener:
+            listener.basic_consume(QUEUE, lambda *_: None)
+            for _ in range(2):
+                collect_now(site.broker)
+        assert offer(site, 3) == 3
+        confirm_collecting(site.broker, site.vhost, QUEUE, accepts=True)
+        assert offer(site, 3) == 0
         add_shovel(site, "to-central", refusing_url)
         assert offer(site, 3) == 3
         site.connection.close()

@@ -16,6 +16,7 @@ from brokers.rabbitmq.amqp10 import codec, session
 from brokers.rabbitmq.errors import BrokerError
 from dashboard.accounts.models import AuditEntry
 from tests.messages.reading.test_policy_sync import sync
+from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay
 from tests.support.messages.peeks import build_amqp_address
 from tests.support.waiting import wait_until
@@ -96,9 +97,13 @@ def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):
     assert (incident.list_problems(), set(incident.fetch_policies())) == ([], {"defaults"})
 
 
-def test_automatic_scans_stop_and_a_peek_explains_why(incident, fill):
+@pytest.mark.parametrize("mode", ["scan", "collect"])
+def test_following_stops_and_a_peek_explains_why(incident, fill, mode):
     fill({"x-delivery-limit": -1})
+    if mode == "collect":
+        confirm_collecting(incident.broker, incident.vhost, QUEUE)
     for _ in range(3):
+        collect_now(incident.broker)
         incident.run_due_scans(clock.DAY_MS)
         incident.wait_until_ready(QUEUE)
     assert "Two reads" in get_auto_scan_status(incident.broker, incident.vhost, QUEUE).reason

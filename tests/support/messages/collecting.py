@@ -15,10 +15,13 @@ from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from tests.support.messages.dead_letters import run_job_inline
 
 
-def confirm_collecting(broker: Broker, vhost: str, *queues: str, allow_policy: bool = True) -> None:
+def confirm_collecting(
+    broker: Broker, vhost: str, *queues: str, allow_policy: bool = True, accepts: bool = False
+) -> None:
     rule = load_rule(broker, vhost, NameSelection())
     rule.mode = FollowMode.COLLECT
-    save_rule(get_startup_actor(), rule, [(vhost, queue) for queue in queues], allow_policy=allow_policy)
+    keys = [(vhost, queue) for queue in queues]
+    save_rule(get_startup_actor(), rule, keys, allow_policy=allow_policy, accepted=keys if accepts else ())
 
 
 def collect_now(broker: Broker) -> Job | None:

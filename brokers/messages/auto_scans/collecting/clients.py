@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import secrets
 import zlib
 from collections.abc import Callable
@@ -13,10 +14,12 @@ from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
 from brokers.messages.facts import fetch_management_user_tags, get_api_as_management_user
 from brokers.rabbitmq.amqp.fields import Field, Table
-from brokers.rabbitmq.errors import ResponseError
+from brokers.rabbitmq.errors import ResponseError, ServerSideError
 from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS, Management
-from brokers.rabbitmq.management.links import Link, build_shovel_links
+from brokers.rabbitmq.management.links import Link, ShovelInfo, build_shovel_links
 from brokers.registry.models import Broker
+
+logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
@@ -42,7 +45,7 @@ class BrokerClients:
         return fetch_management_user_tags(self._broker)
 
     def list_shovels(self, row: CollectedQueue) -> list[Link]:
-        statuses = self._fetch(row, "statuses", "monitoring", Management.list_shovels)
+        statuses = self._fetch(row, "statuses", "monitoring", _list_shovel_statuses)
         declared = self._fetch(row, "declared", "policymaker", Management.list_declared_shovels)
         return [one for one in build_shovel_links(statuses, declared) if one.source_queue == (row.vhost, row.queue)]
 
@@ -91,6 +94,15 @@ class BrokerClients:
                     raise
             self._lists[name] = now_ms, items
         return items
+
+
+def _list_shovel_statuses(management: Management) -> list[ShovelInfo]:
+    try:
+        return management.list_shovels()
+    except ServerSideError as error:
+        # One broken shovel can fail this list. Dynamic shovels are also declared, and any running one is a consumer.
+        logger.warning("Could not list the running shovels: %s", error.detail)
+        return []
 
 
 def _hash_name(queue: str) -> str:

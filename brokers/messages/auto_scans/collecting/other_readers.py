@@ -17,6 +17,7 @@ from brokers.messages.auto_scans.safety import Obstacle
 from brokers.messages.facts import QueueInfo
 
 REMEDY: Final = "Collecting stays stopped until an administrator confirms it again."
+CONSUMER: Final = "A consumer subscribed to the queue."
 # After a confirmation, RabbitMQ's statistics may still be adding what happened before it.
 _SETTLES_MS: Final = 12_000
 
@@ -57,7 +58,7 @@ def find_readers(session: Session, row: CollectedQueue, info: QueueInfo, *, is_i
     settled_ms = row.accepted_ms + _SETTLES_MS
     tags = [consumer.consumer_tag for consumer in info.record.consumer_details or ()]
     if row.pk and now_ms > settled_ms and any(not tag.startswith("warren-") for tag in tags):
-        reasons.append("A consumer subscribed to the queue.")
+        reasons.append(CONSUMER)
     counters, has_removed = compare_counters(row, info.record.stats)
     if row.accepted_ms and row.checked_ms < settled_ms:
         counters = msgspec.structs.replace(counters, polling=Polling())

@@ -68,6 +68,9 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
     if stats == MessageStats():
         # Missing counters are unknown, and may come back.
         stats = before.stats
+    if row.pk and not row.checked_ms:
+        # The queue was confirmed in an earlier release, and these reads can be months old.
+        before = ReadCounters(stats)
 
     def count_new(name: str) -> int:
         return max(0, int(getattr(stats, name) or 0) - int(getattr(before.stats, name) or 0))
@@ -86,7 +89,8 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
         has_removed = has_other_acks or count_new("deliver_no_ack") > 0
     else:
         # A consumer that left before collecting began doesn't count.
-        has_removed = count_new("get") > 0 and (has_other_acks or count_new("ack") > count_new("deliver"))
+        are_acks_of_gets = has_other_acks and count_new("get") >= -expected_acks
+        has_removed = count_new("get") > 0 and (are_acks_of_gets or count_new("ack") > count_new("deliver"))
     if not row.checked_ms or not 0 <= expected_acks <= stored["recent"]:
         expected_acks = stored["recent"]
     # A peek that asks for more messages than there are ends with an empty get.

@@ -17,6 +17,7 @@ from brokers.messages.auto_scans.collecting import checks, monitor, other_reader
 from brokers.messages.auto_scans.collecting.session import QueueMemo, Session
 from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.errors import ArchiveFullError
+from brokers.messages.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan
 from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker, load_recent_departures
 from brokers.messages.requeue_rules import get_requeue_rules
@@ -128,7 +129,13 @@ class _Turn:
         with queue_lock.lock_idle_queue(self._broker, row.vhost, row.queue, give_way.LEASE_MS) as hold:
             ready, consumers = self._fetch_counts()
             if consumers:
+                # Statistics can be disabled. Only after an interruption does Warren's own consumer last for two turns.
+                if row.reason == checks.CONSUMERS.reason and not row.interruptions and not hold.interruptions:
+                    self._lease.renew(other_reader=other_readers.CONSUMER)
                 return checks.CONSUMERS
+            # A confirmation resets the first count, and any successful read the second.
+            if ready and min(row.interruptions, hold.interruptions) >= MAX_FAILED_READS:
+                return safety.INTERRUPTED
             hold.is_reading = ready > 0
             self._archive(info, hold)
         return None
@@ -152,7 +159,14 @@ class _Turn:
         hold.renew()
         if not self._lease.renew(interruptions=F("interruptions") + 1):
             raise queue_lock.QueueBusyError("The queue is no longer collected.")
-        archiver.run(self._session.connect(row.vhost), self._seconds, lambda: self._must_stop(hold))
+        try:
+            archiver.run(self._session.connect(row.vhost), self._seconds, lambda: self._must_stop(hold))
+        except Exception as error:
+            has_progressed = len(archiver.result.ids) > archiver.result.doubtful
+            if has_progressed or not isinstance(error, BrokerError):
+                # No unreadable message caused this. The row's own count bounds such interruptions.
+                hold.end_read()
+            raise
         self._wait_until_unsubscribed()
         hold.record_acks_as_received()
         self._lease.renew(interruptions=0)
