@@ -25,7 +25,7 @@ from brokers.rabbitmq.routing.simulation import Router, to_amqp_exchange_name
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from brokers.registry.temporary_queues import is_temporary_queue
+from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue
 from brokers.topology.reading import fetch_topology, get_recent_topology
 
 MAX_LISTED_BINDINGS: Final = 2000
@@ -172,8 +172,14 @@ class TapSource:
             except NotFoundError:
                 return True
         one = self._queues[name]
+        policy = self._policies.find_policy(one)
         detail = QueueDetail(
-            durable=one.durable, auto_delete=one.auto_delete, exclusive=one.exclusive, arguments=one.declared_arguments
+            durable=one.durable,
+            auto_delete=one.auto_delete,
+            exclusive=one.exclusive,
+            arguments=one.declared_arguments,
+            effective_policy=policy.keys if policy else {},
+            has_targeted_expiry=is_targeted_expiry_policy(policy),
         )
         return is_temporary_queue(name, detail)
 
