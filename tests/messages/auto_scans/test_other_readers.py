@@ -273,6 +273,7 @@ def test_the_recommended_users_collect_and_find_a_shovel(transactional_db, tmp_p
         assert ("can miss other readers" in dialog.text) != statistics
         with site.connection.channel() as listener:
             listener.basic_consume(QUEUE, lambda *_: None)
+            wait_until(lambda: not statistics or fetch_queue(site).get("consumer_details"), 30, "it is listed")
             for _ in range(2):
                 collect_now(site.broker)
         assert offer(site, 3) == 3

@@ -129,8 +129,10 @@ class _Turn:
         with queue_lock.lock_idle_queue(self._broker, row.vhost, row.queue, give_way.LEASE_MS) as hold:
             ready, consumers = self._fetch_counts()
             if consumers:
-                # Statistics can be disabled. Only after an interruption does Warren's own consumer last for two turns.
-                if row.reason == checks.CONSUMERS.reason and not row.interruptions and not hold.interruptions:
+                # Only after an interruption does Warren's own consumer last for two turns.
+                is_foreign = row.reason == checks.CONSUMERS.reason and not row.interruptions and not hold.interruptions
+                # Statistics are more exact, because this count includes a peek with basic.get.
+                if is_foreign and info.overview.disable_stats:
                     self._lease.renew(other_reader=other_readers.CONSUMER)
                 return checks.CONSUMERS
             # A confirmation resets the first count, and any successful read the second.
