@@ -105,7 +105,7 @@ def _build_setting_row(setting: Setting) -> SettingRow:
     return SettingRow(
         name=setting.name,
         text=format_setting_value(setting.value),
-        note=_humanize_setting_value(setting.name, setting.value),
+        note=humanize_setting_value(setting.name, setting.value),
         source="broker default" if setting.source == DEFAULT else setting.source,
         is_default=setting.source == DEFAULT,
         hides=tuple(OverriddenSetting(format_setting_value(hidden.value), hidden.source) for hidden in setting.hides),
@@ -131,7 +131,7 @@ def format_arguments(arguments: dict[str, Any]) -> tuple[tuple[str, str], ...]:
     return tuple((str(name), format_setting_value(value)) for name, value in sorted(arguments.items()))
 
 
-def _humanize_setting_value(name: str, value: Any) -> str:
+def humanize_setting_value(name: str, value: Any) -> str:
     number = isinstance(value, int) and not isinstance(value, bool)
     if name in {"message-ttl", "expires", "consumer-timeout"} and number:
         return formats.format_duration(value / 1000) if value >= 1000 else f"{value} ms"

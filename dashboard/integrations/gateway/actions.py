@@ -17,7 +17,7 @@ from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.registry.models import Broker
-from brokers.timeline.own_changes import delete_affected_object_records, record_proxied_removal
+from brokers.timeline.own_changes import delete_affected_object_records, record_affected_object
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Permission, Role
 from dashboard.common.queues.active_replay import check_no_active_replay
@@ -85,7 +85,7 @@ def send_and_audit_broker_request(
                 suspend_auto_scans(broker.pk, vhost, names["name"])
                 suspend_collecting(broker.pk, vhost, names["name"])
             if route.action in _REMOVALS:
-                record_proxied_removal(broker, done.entry_id, route.action, {"vhost": vhost, **names})
+                record_affected_object(broker, done.entry_id, route.action, {"vhost": vhost, **names})
             answer = call()
             done.detail = f"RabbitMQ answered {answer.status}."
             if answer.status >= HTTPStatus.BAD_REQUEST:
