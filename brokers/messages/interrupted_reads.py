@@ -12,7 +12,7 @@ import msgspec
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.facts import fetch_queue_record, get_api_as_management_user
-from brokers.messages.models import PolicyCopy, QueueHold
+from brokers.messages.models import ArchivedMessage, PolicyCopy, QueueHold
 from brokers.messages.protective_policies import save_policy, verify_policy
 from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.messages.signals import limit_policy_kept
@@ -32,6 +32,9 @@ MAX_FAILED_READS: Final = 2
 UNREADABLE_ADVICE: Final = (
     "RabbitMQ can’t convert some AMQP 1.0 messages, such as one with a UUID property. If the broker’s log shows that, "
     "move the message with an AMQP 1.0 client or shovel."
+)
+RESCUED: Final = (
+    "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
 )
 _INTERNAL_ERROR: Final = 541
 
@@ -65,6 +68,16 @@ def keep_raised_limit(broker: Broker, row: QueueHold) -> bool:
     limit_policy_kept.send(PolicyCopy, broker=broker, policy=policy)
     verify_policy(broker, row.queue, policy, lifts_limit=False)
     return True
+
+
+def count_rescued_messages(broker: Broker, vhost: str, queue: str, since_ms: int) -> int | None:
+    """Count the messages that left a queue through its safety queue. None if that queue hasn't been counted yet."""
+    place = {"broker": broker, "vhost": vhost, "queue": queue}
+    row = QueueHold.objects.filter(**place).exclude(safety_queue="").first()
+    if row and not row.stranded:
+        return None
+    archived = ArchivedMessage.objects.filter(**place, archived_ms__gte=since_ms, note=RESCUED).count()
+    return archived + (row.stranded if row else 0)
 
 
 def describe_stranded_messages(row: QueueHold) -> str:

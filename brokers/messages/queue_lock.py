@@ -51,9 +51,6 @@ _PATIENCE_S = 5.0
 # Collecting pauses for this long, and then for as long as the queue is locked.
 _LOCKED_WITHIN_MS = 3_000
 _AWAITING_REQUEUE = "RabbitMQ may not have requeued the messages of an interrupted read yet."
-_RESCUED = (
-    "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
-)
 
 
 class QueueBusyError(MessagesError):
@@ -81,6 +78,7 @@ class QueueLock:
         self._budget: SharedMemoryBudget | None = None
         self._renewed_at = clock.monotonic()
         self._recorded_ms = 0
+        self._stranded_before = row.stranded
         self._policy: safety_net.TemporaryPolicy | None = None
         self._must_keep_limit = bool(row.policy and row.interruptions)
         # Whether RabbitMQ may have sent messages that this lock's holder hasn't acked or requeued.
@@ -90,6 +88,11 @@ class QueueLock:
     @property
     def interruptions(self) -> int:
         return self._row.interruptions
+
+    @property
+    def has_stranded_messages(self) -> bool:
+        """Whether this lock's read has left messages in a safety queue that can't be read."""
+        return self._row.stranded > self._stranded_before and self._row.guard_problem == safety_net.UNREADABLE
 
     @contextmanager
     def begin_read(self) -> Iterator[None]:
@@ -257,7 +260,7 @@ class QueueLock:
 
     def _archive_dead_lettered_messages(self, messages: Sequence[Delivery]) -> list[int]:
         """Archive messages that were read from the temporary dead-letter queue, and return their row IDs."""
-        row, notes = self._row, [self.build_archive_note(message, _RESCUED) for message in messages]
+        row, notes = self._row, [self.build_archive_note(message, interrupted_reads.RESCUED) for message in messages]
         stored = archive_storage.store_messages(self.broker, row.vhost, row.queue, messages, "", notes)
         rescued_messages.mark_already_replayed_messages(self.broker.pk, row.vhost, row.queue, stored)
         self.rescued += sum(message.place == Place.HERE for message in stored)
@@ -379,6 +382,8 @@ def find_leftover_temporary_policy(broker: Broker, vhost: str, queue: str) -> Le
     row = load_queue_hold(broker, vhost, queue)
     if not row.guard_problem:
         return None
+    if row.stranded:
+        return LeftoverGuard(f"{interrupted_reads.describe_stranded_messages(row)} See Problems.", row.guard_problem)
     return LeftoverGuard(
         f"Warren could not remove {row.temporary_objects_description}, and retries every minute. "
         "To clean up manually, delete any "

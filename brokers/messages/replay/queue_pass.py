@@ -107,6 +107,7 @@ class QueueReplayAttempt(ReplayAttempt):
             self._broke_at = clock.monotonic()
             if source is not None and source.has_cost_deliveries(error):
                 self.failed_reads += 1
+                self.has_stranded_messages = source.hold.has_stranded_messages
             with edit_state(running, durable=True) as state:
                 state.has_lost_connection = True
             raise

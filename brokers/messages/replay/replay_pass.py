@@ -61,6 +61,7 @@ class ReplayAttempt:
         self.moved_at = clock.monotonic()
         # How many attempts since then have cost deliveries and ended in an error.
         self.failed_reads = 0
+        self.has_stranded_messages = False
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
         self._sources: SourceFinder | None = None

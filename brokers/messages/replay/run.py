@@ -104,12 +104,12 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
         except (BrokerError, QueueBusyError) as error:
             was_interrupted = True
             rest_s = None if one_pass.spec.is_synchronous else backoff.plan_retry(error, one_pass.moved_at)
-            is_futile = one_pass.failed_reads >= MAX_FAILED_READS
+            is_futile = one_pass.failed_reads >= MAX_FAILED_READS or one_pass.has_stranded_messages
             if rest_s is None or is_futile:
                 _save_remaining_count(running, one_pass)
                 _record_possible_loss(running, one_pass, is_final=True)
                 if is_futile:
-                    raise _stop_retrying(running, one_pass.spec, error) from error
+                    raise _stop_retrying(running, one_pass, error) from error
                 raise
             report_stall(running, error.detail)
             logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.detail)
@@ -118,10 +118,12 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
     _record_result(running, one_pass)
 
 
-def _stop_retrying(running: RunningJob, spec: Spec, error: BrokerError | QueueBusyError) -> JobFailedError:
+def _stop_retrying(running: RunningJob, one_pass: _Attempt, error: BrokerError | QueueBusyError) -> JobFailedError:
     _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
-    summary = "Stopped after two attempts that made no progress."
-    return JobFailedError(f"{summary} {error.detail} {error.remedy} {_describe_leftovers(running, spec)}".strip())
+    parts = [error.detail, error.remedy, _describe_leftovers(running, one_pass.spec)]
+    if one_pass.failed_reads >= MAX_FAILED_READS:
+        parts.insert(0, "Stopped after two attempts that made no progress.")
+    return JobFailedError(" ".join(filter(None, parts)))
 
 
 def _run_pass(running: RunningJob, one_pass: _Attempt, *, was_interrupted: bool) -> bool:

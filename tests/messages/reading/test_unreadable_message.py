@@ -1,5 +1,6 @@
 """RabbitMQ closes an AMQP 0-9-1 connection that is sent an AMQP 1.0 message with a UUID property."""
 
+import time
 import uuid
 
 import pytest
@@ -12,14 +13,17 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.peeking import peek_queue
 from brokers.messages.replay import run
 from brokers.messages.replay.spec import Target
+from brokers.problems.detection.detectors import disappearances
 from brokers.rabbitmq.amqp10 import codec, session
 from brokers.rabbitmq.errors import BrokerError
 from dashboard.accounts.models import AuditEntry
+from tests.messages.auto_scans.site import poll_now
 from tests.messages.reading.test_policy_sync import sync
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay
 from tests.support.messages.peeks import build_amqp_address
 from tests.support.waiting import wait_until
+from tests.support.warren.detectors import run_detector
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 QUEUE = "parcels.dlq"
@@ -110,3 +114,23 @@ def test_following_stops_and_a_peek_explains_why(incident, fill, mode):
     with pytest.raises(BrokerError) as failure:
         peek_queue(incident.broker, incident.vhost, QUEUE, 10)
     assert "AMQP 1.0" in failure.value.remedy
+
+
+def test_messages_in_a_safety_queue_are_not_reported_as_purged(incident, fill):
+    def list_purged_queues():
+        time.sleep(2)
+        poll_now(incident.broker.pk)
+        findings = run_detector(disappearances.DETECTOR, incident.broker).findings
+        return [one.name for one in findings if one.vhost == incident.vhost]
+
+    if incident.server.release < (4, 3):
+        pytest.skip("Earlier versions read the first message alone.")
+    fill({"x-delivery-limit": 0})
+    for _ in range(8):
+        assert not list_purged_queues()
+    job = replay_to_work(incident)
+    assert (job.state, "missing" in job.detail, incident.count(QUEUE)[0]) == ("failed", False, 0)
+    # This later purge shows when the detector has judged both queues.
+    incident.channel.queue_purge("dead")
+    wait_until(list_purged_queues, 120, "the purge is reported")
+    assert list_purged_queues() == ["dead"]

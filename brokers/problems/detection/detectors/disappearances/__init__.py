@@ -10,6 +10,7 @@ import numpy as np
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.findings.health.details import get_queue_traits
+from brokers.messages.interrupted_reads import count_rescued_messages
 from brokers.metrics.lag.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
 from brokers.metrics.lag.exits.frames import load_frames
 from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
@@ -147,7 +148,12 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
         else:
             state.drops.append(drop)
             continue
-        if not messages or get_own_changes(drop.seen_ms - 3 * margin_ms).has_emptied(queue.vhost, queue.name):
+        since_ms = drop.seen_ms - 3 * margin_ms
+        if (
+            not messages
+            or get_own_changes(since_ms).has_emptied(queue.vhost, queue.name)
+            or (drop.back_ms is not None and _were_rescued(context, queue, messages, since_ms))
+        ):
             continue
         cause = _find_cause(snapshot, drop, queue, own, margin_ms)
         if cause is Cause.WIPED and state.has_same_database(drop.seen_ms):
@@ -155,6 +161,11 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
         if cause is not Cause.VHOST_DELETED or _can_list_all_vhosts(snapshot.broker_id):
             listed = [(messages, queue.vhost, queue.name)]
             yield Event(cause, "queue", queue.vhost, queue.name, drop.seen_ms, context.now_ms, messages, listed)
+
+
+def _were_rescued(context: Context, queue: KnownObject, messages: int, since_ms: int) -> bool:
+    rescued = count_rescued_messages(context.broker, queue.vhost, queue.name, since_ms)
+    return rescued is None or rescued >= messages
 
 
 def _add_to_timeline(context: Context, events: Sequence[Event]) -> None:
