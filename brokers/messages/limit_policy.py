@@ -68,7 +68,7 @@ class LimitPolicyPlan:
     @property
     def alternative(self) -> str:
         copy = self.policy or self.current
-        return _format_own_policy_command(copy, self.copied) if copy else ""
+        return _format_own_policy_command(copy, self.copied) if copy and not _is_unlimited(self.copied) else ""
 
 
 def fetch_limit_policy_plan(broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
@@ -112,13 +112,17 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
         detail = describe_outdated_copy(existing, copied)
     else:
         detail = f"The policy {name} removes the delivery limit of {queue.name}."
+        if _is_unlimited(copied):
+            detail += " Your own policy does that too, so you can remove Warren’s."
         return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, copied=copied, current=existing)
     return LimitPolicyPlan(state, detail, policy, copied, info.policy)
 
 
 def describe_outdated_copy(copy: Policy, source: Policy | None) -> str:
-    difference = f"differs from {source.name}, which it overrides" if source else "has settings of a former policy"
-    return f"The policy {copy.name} {difference}: {', '.join(list_changed_keys(copy, source))}."
+    keys = ", ".join(list_changed_keys(copy, source))
+    if source is None:
+        return f"Warren’s policy {copy.name} still has settings of a former policy: {keys}."
+    return f"Warren’s policy {copy.name} overrides {source.name}, and differs in {keys}."
 
 
 def _format_own_policy_command(copy: Policy, source: Policy | None) -> str:
@@ -129,6 +133,10 @@ def _format_own_policy_command(copy: Policy, source: Policy | None) -> str:
     """
     name = f"unlimited-{copy.name.removeprefix(LIMIT_POLICY_PREFIX)}"
     return _format_command(msgspec.structs.replace(copy, name=name, priority=source.priority + 1 if source else 1))
+
+
+def _is_unlimited(policy: Policy | None) -> bool:
+    return policy is not None and policy.keys.get(DELIVERY_LIMIT) in {-1, UNREACHABLE_LIMIT}
 
 
 def _format_command(policy: Policy) -> str:

@@ -61,7 +61,7 @@ def record_affected_objects(
 
 
 def record_affected_object(broker: Broker, entry_id: int, action: str, values: Values) -> None:
-    """Record which queue or vhost a gateway request will purge or delete. Call this before sending the request."""
+    """Record the object of a change that has no undo, such as the gateway's. Call this before sending the request."""
     for vhost, kind, name in _list_affected_objects(action, values):
         if is_storable_name(ObjectName(vhost, name)) and "\x00" not in vhost + name:
             AffectedObject.objects.create(

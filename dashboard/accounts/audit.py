@@ -15,7 +15,7 @@ import getpass
 import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
@@ -34,6 +34,7 @@ from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
+from brokers.timeline.own_changes import record_affected_object
 from dashboard.accounts.audit_changes import diff_fields
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
 from dashboard.accounts.models import AuditChange, AuditEntry
@@ -225,10 +226,14 @@ def act(
         _record_outcome(entry.pk, ActionOutcome.DONE, running.detail)
 
 
-def audit_policy_copy(verb: str, broker: Broker, policy: Policy) -> AbstractContextManager[AuditedAction]:
+@contextmanager
+def audit_policy_copy(verb: str, broker: Broker, policy: Policy) -> Iterator[AuditedAction]:
     """Record a change that Warren makes by itself to one of its own policies."""
     actor = Actor(_EVERYTHING, ActionSource.START, "Warren")
-    return act(actor, f"policy_copy.{verb}", needs=None, broker=broker, vhost=policy.vhost, subject=policy.name)
+    with act(actor, f"policy_copy.{verb}", needs=None, broker=broker, vhost=policy.vhost, subject=policy.name) as done:
+        operation = "policy.delete" if verb == "remove" else "policy.set"
+        record_affected_object(broker, done.entry_id, operation, {"vhost": policy.vhost, "name": policy.name})
+        yield done
 
 
 def record_refusal(

@@ -32,8 +32,6 @@ from dashboard.common.confirmations.contract import ConfirmationRequiredError, C
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.messages.actions.archive import count_archived_messages_per_queue
 
-_LISTED_OBJECTS = 20
-
 
 def load_settings(broker: Broker) -> tuple[BrokerInput, str]:
     """Return a tuple of a broker's settings and an error message, which is "" on success.
@@ -144,18 +142,14 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
     require_role(actor.rights, Role.ADMINISTRATOR)
     preview = _preview_deleted_data(broker)
     listed = fetch_own_objects(broker)
-    notes = [str(one) for one in listed.objects[:_LISTED_OBJECTS]]
-    if unlisted := len(listed.objects) - len(notes):
-        notes.append(f"And {unlisted:,} more.")
+    notes = list(preview.notes)
     if listed.objects:
-        summary = (
+        notes.append(
             f"Warren leaves {format_count_with_noun(len(listed.objects), 'object')} on the broker, and its policies "
-            "stop following yours. To remove them first, open Warren’s objects in the broker’s settings."
+            "stop following yours. To clean up first, open Warren’s objects in the broker’s settings."
         )
-        notes.insert(0, summary)
-    if listed.caveat:
-        notes.append(f"The list of Warren’s objects may be incomplete. {listed.caveat}")
-    return replace(preview, notes=(*preview.notes, *notes))
+    leftovers = filter(None, [listed.caveat, *map(str, listed.objects)])
+    return replace(preview, notes=tuple(notes), leftovers=tuple(leftovers))
 
 
 def _preview_deleted_data(broker: Broker) -> Preview:

@@ -76,9 +76,7 @@ def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObject
         else:
             closed = sorted(name for name, detail in vhosts.items() if detail.readable is False)
             names = format_truncated_list(closed[:3], len(closed))
-            return OwnObjects(
-                objects, f"Not checked, because Warren has no permissions there: {names}." if closed else ""
-            )
+            return OwnObjects(objects, f"Vhosts that Warren has no permission to check: {names}." if closed else "")
     objects = []
     for detail in vhosts.values():
         objects += describer.describe_policies(detail.policies or ())
@@ -126,7 +124,9 @@ class _Describer:
 
     def _describe_copy(self, policy: Policy, queue: str) -> OwnObject:
         row = self._copies.get((policy.vhost, queue), PolicyCopy())
-        if row.is_kept:
+        if row.unused_since_ms:
+            reason = "which is gone or no longer needs it"
+        elif row.is_kept:
             reason = "because an interrupted read may have pushed messages over it"
         elif any(rule.matches(policy.vhost, queue) for rule in self._rules):
             reason = "so that Warren can follow the queue"

@@ -75,7 +75,7 @@ class PreviewOut(Schema):
             summary=preview.summary,
             messages=preview.lost_message_count,
             losses=[LossOut.from_orm(loss) for loss in preview.losses],
-            notes=[note for note in (*preview.notes, preview.warning) if note],
+            notes=[note for note in (*preview.notes, *preview.leftovers, preview.warning) if note],
             undo=preview.undo,
             confirmation=issue_confirmation_token(actor, preview),
         )

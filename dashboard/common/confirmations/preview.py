@@ -68,6 +68,7 @@ class Preview:
     - `always`: whether to ask for confirmation even if nothing would be destroyed.
     - `vhost`: the vhost's name, if the action affects only one.
     - `warning`: how the action affects messages that the user did not select.
+    - `leftovers`: the objects that stay on the broker. Pages collapse them, so that the losses remain in view.
     """
 
     kind: DestructiveAction
@@ -81,6 +82,7 @@ class Preview:
     always: bool = False
     vhost: str = ""
     warning: str = ""
+    leftovers: tuple[str, ...] = ()
 
     @property
     def lost_message_count(self) -> int | None:

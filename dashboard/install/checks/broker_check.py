@@ -52,7 +52,7 @@ def _list_own_objects(broker: Broker, *, is_reachable: bool) -> Iterator[Finding
     if not is_reachable and not listed.objects:
         return
     subject = f"Warren's objects on {broker.name}"
-    remedy = f"Review or remove it under Settings > Brokers > {broker.name} > Warren's objects."
+    remedy = "Open Problems for the next step."
     for one in listed.objects:
         yield Finding(subject, str(one), remedy if one.problem else "", is_warning=True)
     if listed.caveat:

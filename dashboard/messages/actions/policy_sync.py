@@ -220,7 +220,7 @@ class _CopySync:
         if len(sources) > 1:
             return f"RabbitMQ could also apply {sources[1].name}, which has the same priority."
         if get_copied_settings(self._copy) != self._row.settings or clock.now_ms() - self._row.current_ms > _RECENT_MS:
-            return "Warren didn’t see this change happen, so the old settings apply until you confirm the update."
+            return "Warren didn’t see this change happen, so its own policy applies until you confirm the update."
         return ""
 
     def _try_update(self, settings: dict[str, Any], *, is_applied: bool) -> bool:
@@ -248,7 +248,9 @@ class _CopySync:
         reason = self._find_reason_to_remove()
         since_ms = row.unused_since_ms or clock.now_ms()
         self._save(unused_since_ms=since_ms if reason else None)
-        if not reason or clock.now_ms() - since_ms < STATS_LAG_S * 1000 or not self._run.can_set_policies:
+        # A followed queue may be declared again, as in a deployment.
+        wait_ms = clock.HOUR_MS if self._is_followed else STATS_LAG_S * 1000
+        if not reason or clock.now_ms() - since_ms < wait_ms or not self._run.can_set_policies:
             return
         with self._lock():
             if reason == _EMPTY and self._count_ready_messages() != 0:

@@ -41,7 +41,7 @@ class CopyCounts:
             return ""
         parts = ["A binding disappeared or couldn’t be checked, so messages may have reached only the tap."]
         if self.kept:
-            parts.append(f"Warren kept {format_safety_copies(self.kept)} in the archive. Copies may be duplicates.")
+            parts.append(f"Warren kept {format_safety_copies(self.kept)}. Copies may be duplicates.")
         if self.not_kept:
             parts.append(f"{format_message_count(self.not_kept)} couldn’t be kept, and may be lost.")
         if self.has_uncounted:

@@ -21,6 +21,7 @@ from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.queues.definition import humanize_setting_value
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
@@ -91,7 +92,13 @@ def _build_context(request: HttpRequest, broker: Broker, queue: VisibleQueue) ->
 def _compare_settings(plan: LimitPolicyPlan) -> list[tuple[str, object, object]]:
     old = plan.current.keys if plan.current else {}
     new = plan.policy.keys if plan.policy else {}
-    return [(key, old.get(key, "not set"), new.get(key, "not set")) for key in sorted({*old, *new})]
+    return [(key, _format_setting(old, key), _format_setting(new, key)) for key in sorted({*old, *new})]
+
+
+def _format_setting(settings: dict[str, Any], key: str) -> str:
+    value = settings.get(key, "not set")
+    note = humanize_setting_value(key, value) if key in settings else ""
+    return f"{value} ({note})" if note else str(value)
 
 
 urlpatterns: list[URLPattern] = [

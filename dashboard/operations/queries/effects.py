@@ -73,7 +73,7 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
             f"{format_count_with_noun(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
         )
     if kind == "policy" and is_limit_policy(values["name"]):
-        yield "Warren stops following a queue whose delivery limit makes that unsafe."
+        yield "If this restores the queue’s delivery limit, automatic scans stop, and collecting can stop too."
     if kind == "exchange" and is_replay_exchange(values["name"]):
         yield "If a consumer retries a replayed message through this exchange, the retry can be lost."
     if kind == "shovel":
@@ -96,7 +96,7 @@ def describe_policy_caveats(change: Change, *, drops_messages: bool) -> Iterator
 def add_delivery_limit_warning(result: str, steps: Sequence[Step]) -> str:
     """Add a warning to a result if the steps restored a delivery limit, because scripts can skip the preview."""
     if any(step.operation == "policy.delete" and is_limit_policy(step.values["name"]) for step in steps):
-        return f"{result} The queue’s delivery limit applies again, so the next requeue can destroy its messages."
+        return f"{result} If the queue has a delivery limit again, the next requeue can destroy its messages."
     return result
 
 

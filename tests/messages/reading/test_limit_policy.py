@@ -62,7 +62,7 @@ def test_later_policy_changes_are_reported_and_copied(incident):
     assert (unaffected.names, "through Warren’s copy" in unaffected.title) == ("dead", True)
 
     incident.set_policy("defaults", {"max-length": 5})
-    assert "differs from defaults, which it overrides: max-length, overflow" in open_notice(incident).text
+    assert "overrides defaults, and differs in max-length, overflow" in open_notice(incident).text
     assert incident.post(url).status_code == 409
     assert "Up to 35 messages" in open_notice(incident).follow("Update policy…").press("Save policy").text
 

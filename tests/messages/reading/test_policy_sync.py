@@ -143,6 +143,8 @@ def test_copy_is_removed_only_if_unused(incident, clock):
     incident.channel.queue_delete("dead")
     del incident.published["dead"]
     incident.poll()
+    assert not is_removed()
+    clock.advance(3600)
     assert is_removed()
 
 
