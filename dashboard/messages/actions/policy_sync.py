@@ -248,8 +248,8 @@ class _CopySync:
         reason = self._find_reason_to_remove()
         since_ms = row.unused_since_ms or clock.now_ms()
         self._save(unused_since_ms=since_ms if reason else None)
-        # A followed queue may be declared again, as in a deployment.
-        wait_ms = clock.HOUR_MS if self._is_followed else STATS_LAG_S * 1000
+        # A followed queue may be declared again, as in a deployment. Another installation may follow it too.
+        wait_ms = clock.HOUR_MS if self._is_followed or row.removable_ms is None else STATS_LAG_S * 1000
         if not reason or clock.now_ms() - since_ms < wait_ms or not self._run.can_set_policies:
             return
         with self._lock():
