@@ -54,7 +54,8 @@ class Incident(Site):
         return {policy["name"]: policy for policy in self.server.api("GET", f"policies/{self.vhost}")}
 
     def list_problems(self) -> list:
-        return run_detector(get_detectors()["own_objects"], self.broker).findings
+        findings = run_detector(get_detectors()["own_objects"], self.broker).findings
+        return [one for one in findings if one.vhost == self.vhost]
 
     def build_url(self, page: str) -> str:
         return f"/brokers/{self.broker.pk}/{page}?{urlencode({'vhost': self.vhost, 'name': 'dead'})}"

@@ -1,6 +1,5 @@
 """RabbitMQ closes an AMQP 0-9-1 connection that is sent an AMQP 1.0 message with a UUID property."""
 
-import time
 import uuid
 
 import pytest
@@ -18,10 +17,12 @@ from brokers.rabbitmq.amqp10 import codec, session
 from brokers.rabbitmq.errors import BrokerError
 from dashboard.accounts.models import AuditEntry
 from tests.messages.auto_scans.site import poll_now
+from tests.messages.reading.conftest import Incident
 from tests.messages.reading.test_policy_sync import sync
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import replay
 from tests.support.messages.peeks import build_amqp_address
+from tests.support.rabbitmq.own_broker import run_production_broker
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import run_detector
 
@@ -30,15 +31,15 @@ QUEUE = "parcels.dlq"
 
 
 @pytest.fixture
-def fill(incident, monkeypatch):
+def fill(monkeypatch):
     """Return a function that declares a queue with the unreadable message, followed by nine others."""
-    if incident.server.release < (4, 0):
-        pytest.skip("AMQP 1.0 is built in from 4.0 on.")
     monkeypatch.setattr(run, "GIVE_UP_AFTER_S", 90)
     encode = codec.encode
     monkeypatch.setattr(codec, "encode", lambda one: b"\x98" + one.bytes if isinstance(one, uuid.UUID) else encode(one))
 
-    def fill_queue(arguments):
+    def fill_queue(incident, arguments):
+        if incident.server.release < (4, 0):
+            pytest.skip("AMQP 1.0 is built in from 4.0 on.")
         incident.channel.queue_declare(QUEUE, durable=True, arguments={"x-queue-type": "quorum", **arguments})
         sender = session.Session(build_amqp_address(incident.server, incident.vhost), 30)
         sender.open("parcels")
@@ -61,7 +62,7 @@ def replay_to_work(incident):
 
 def test_replay_stops_after_two_attempts_and_keeps_the_protection(incident, fill):
     incident.set_policy("defaults", {"delivery-limit": 1})
-    fill({})
+    fill(incident, {})
     job = replay_to_work(incident)
     assert (job.state, job.progress["passes"]) == ("failed", 2)
     assert "two attempts" in job.detail
@@ -82,7 +83,7 @@ def test_replay_stops_after_two_attempts_and_keeps_the_protection(incident, fill
 def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):
     # The safety queue must not inherit this limit.
     incident.set_policy("defaults", {"max-length": 0, "queue-mode": "lazy"})
-    fill({"x-delivery-limit": 1})
+    fill(incident, {"x-delivery-limit": 1})
     job = replay_to_work(incident)
     assert job.state == "failed"
     wait_until(lambda: queue_lock.release_abandoned_locks() and incident.list_problems(), 60, "there is a problem")
@@ -103,7 +104,7 @@ def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):
 
 @pytest.mark.parametrize("mode", ["scan", "collect"])
 def test_following_stops_and_a_peek_explains_why(incident, fill, mode):
-    fill({"x-delivery-limit": -1})
+    fill(incident, {"x-delivery-limit": -1})
     if mode == "collect":
         confirm_collecting(incident.broker, incident.vhost, QUEUE)
     for _ in range(3):
@@ -116,16 +117,25 @@ def test_following_stops_and_a_peek_explains_why(incident, fill, mode):
     assert "AMQP 1.0" in failure.value.remedy
 
 
-def test_messages_in_a_safety_queue_are_not_reported_as_purged(incident, fill):
+@pytest.fixture
+def quiet_incident(transactional_db, tmp_path):
+    """Other tests' deliveries would explain a purge."""
+    with run_production_broker(tmp_path / "rabbitmq") as server:
+        incident = Incident(server, server.make_vhost())
+        with incident.connection:
+            yield incident
+
+
+def test_messages_in_a_safety_queue_are_not_reported_as_purged(quiet_incident, fill):
+    incident = quiet_incident
+
     def list_purged_queues():
-        time.sleep(2)
+        incident.connection.sleep(2)
         poll_now(incident.broker.pk)
         findings = run_detector(disappearances.DETECTOR, incident.broker).findings
         return [one.name for one in findings if one.vhost == incident.vhost]
 
-    if incident.server.release < (4, 3):
-        pytest.skip("Earlier versions read the first message alone.")
-    fill({"x-delivery-limit": 0})
+    fill(incident, {"x-delivery-limit": 0})
     for _ in range(8):
         assert not list_purged_queues()
     job = replay_to_work(incident)
