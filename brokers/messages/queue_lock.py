@@ -190,6 +190,7 @@ class QueueLock:
         needs_queue = guard is CrashProtection.SAFETY_QUEUE
         if needs_queue and self._must_keep_limit:
             return False
+        is_new = not row.policy
         token = secrets.token_hex(4)
         row.policy = row.policy or f"{GUARD_NAME}{token}"
         if needs_queue:
@@ -204,7 +205,9 @@ class QueueLock:
             policy.create()
         except ResponseError as error:
             logger.info("No policy protects the messages in %s while they are being read: %s", row.queue, error.detail)
-            self.remove_temporary_policy()
+            # An existing policy may be protecting unacked messages.
+            if is_new:
+                self.remove_temporary_policy()
             return False
         self._policy = policy
         return True
