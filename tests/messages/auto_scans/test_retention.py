@@ -50,7 +50,7 @@ def test_a_longer_ttl_reaches_the_messages_of_a_stopped_queue(broker, site, ttl_
     set_ttl(site, ttl_ms)
     check_collected_queues(site.broker.pk)
     assert read_ttls() == {ttl_ms}
-    confirm_collecting(site.broker, site.vhost, QUEUE)
+    confirm_collecting(site.broker, site.vhost, QUEUE, accepts=True)
     assert (offer(site, 1), read_ttls()) == (0, {ttl_ms})
 
 

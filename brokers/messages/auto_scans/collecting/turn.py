@@ -163,7 +163,7 @@ class _Turn:
             raise queue_lock.QueueBusyError("The queue is no longer collected.")
         try:
             archiver.run(self._session.connect(row.vhost), self._seconds, lambda: self._must_stop(hold))
-        except Exception as error:
+        except BaseException as error:
             has_progressed = len(archiver.result.ids) > archiver.result.doubtful
             if has_progressed or not isinstance(error, BrokerError):
                 # No unreadable message caused this. The row's own count bounds such interruptions.
