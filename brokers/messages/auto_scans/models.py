@@ -120,6 +120,8 @@ class CollectedQueue(models.Model):
     # When Warren last checked for other readers, and the `ReadCounters` at that time.
     checked_ms = models.BigIntegerField(default=0, db_default=0)
     read_counters = models.JSONField(null=True, blank=True)
+    # The database that made this check. Empty until the first.
+    database_id = models.TextField(blank=True, default="", db_default="")
     # Describes the reader that stopped collecting. Only a confirmation clears this.
     other_reader = models.TextField(blank=True, default="", db_default="")
     # When an administrator last confirmed despite other readers, and the shovels and connections among them.

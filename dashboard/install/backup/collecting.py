@@ -21,7 +21,10 @@ class CollectingMerge:
             # The backup knows neither the readers that were found since, nor Warren's own acks.
             before = self._before[key]
             CollectedQueue.objects.filter(pk=restored[key].pk).update(
-                other_reader=before.other_reader, accepted_readers=before.accepted_readers, accepted_ms=clock.now_ms()
+                other_reader=before.other_reader,
+                accepted_readers=before.accepted_readers,
+                accepted_ms=clock.now_ms(),
+                database_id=before.database_id,
             )
         rows = self._before | restored
         stopped = [rows[key] for key in self._before.keys() ^ restored.keys()]

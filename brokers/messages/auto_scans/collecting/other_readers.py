@@ -10,6 +10,7 @@ from django.db.models import F
 
 from brokers.core import clock
 from brokers.messages.auto_scans.collecting import checks
+from brokers.messages.auto_scans.collecting.database_id import read_database_id
 from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling, ReadCounters, compare_counters
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import CollectedQueue
@@ -34,7 +35,7 @@ class Readers:
     def build_row_values(self, *, is_accepted: bool = False) -> dict[str, Any]:
         """Return the fields of `CollectedQueue` that record this check."""
         counters = self.counters
-        values: dict[str, Any] = {"checked_ms": self.checked_ms}
+        values: dict[str, Any] = {"checked_ms": self.checked_ms, "database_id": read_database_id()}
         if self.reason and is_accepted:
             counters = msgspec.structs.replace(counters, polling=Polling())
             values |= {"other_reader": "", "accepted_readers": self.names, "accepted_ms": self.checked_ms}
@@ -55,6 +56,8 @@ def find_readers(session: Session, row: CollectedQueue, info: QueueInfo, *, is_i
         for collector in filter(None, session.clients.list_collectors(row)):
             named[collector] = "Another Warren installation was collecting the queue."
     reasons = [reason for name, reason in named.items() if name not in (row.accepted_readers or ())]
+    if row.database_id not in {"", read_database_id()}:
+        reasons.append("Warren’s database was copied or moved, and the original may still be collecting the queue.")
     settled_ms = row.accepted_ms + _SETTLES_MS
     tags = [consumer.consumer_tag for consumer in info.record.consumer_details or ()]
     if row.pk and now_ms > settled_ms and any(not tag.startswith("warren-") for tag in tags):

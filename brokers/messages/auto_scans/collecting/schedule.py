@@ -11,6 +11,7 @@ from brokers.jobs.services import BusyError, create_job
 from brokers.messages.auto_scans import give_way
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import COLLECT, checks
+from brokers.messages.auto_scans.collecting.database_id import read_database_id
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
@@ -47,6 +48,8 @@ def start_collecting(broker_id: int) -> Job | None:
 def list_available_queues(broker_id: int) -> list[CollectedQueue]:
     """Return the collected queues that no user needs now. Stopped queues come last, because they may time out."""
     rows = get_collected_queues().filter(broker=broker_id, broker__paused=False, other_reader="")
+    # A copy of the database must not even connect, because the original would yield to that connection.
+    rows = rows.filter(database_id__in=("", read_database_id()))
     return list(rows.exclude(give_way.build_suspended_filter()).order_by("reason", "vhost", "pk"))
 
 
