@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
-from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling
+import msgspec
+import pytest
+
+from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling, compare_counters
+from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.rabbitmq.management.links import ShovelParameter, build_shovel_links
+from brokers.rabbitmq.management.structs import MessageStats
 
 START_MS = 10**12
 
@@ -28,6 +33,17 @@ def test_a_schedule_is_suspected_until_a_poll_is_missed():
 
 def test_one_poll_per_second_is_certain_after_two_checks():
     assert poll_at(0, gets=20).count < CERTAIN_POLLS <= poll_at(0, 20, gets=20).count
+
+
+@pytest.mark.parametrize(
+    ("acks", "has_reader"), [((60, 60, 100), False), ((60, 101), True), ((60, 61), True), ((60, 100, 140), True)]
+)
+def test_acks_that_come_back_after_a_partition_are_not_a_reader(db, acks, has_reader):
+    row = CollectedQueue(pk=1, broker_id=1, checked_ms=START_MS, read_counters={"stats": {"ack": 100}})
+    for ack in acks:
+        counters, has_removed = compare_counters(row, MessageStats(ack=ack))
+        row.read_counters = msgspec.to_builtins(counters)
+    assert has_removed is has_reader
 
 
 def test_a_shovel_reads_only_its_source_queue():

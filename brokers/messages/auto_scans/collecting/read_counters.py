@@ -59,6 +59,16 @@ class ReadCounters(msgspec.Struct, frozen=True):
     expected_acks: int = 0
     last_message_id: int = 0
     polling: Polling = Polling()
+    # How far each counter has fallen. A node's share is missing while the node is cut off, and then comes back.
+    missing: dict[str, int] = msgspec.field(default_factory=dict)
+
+    def count_change(self, name: str, stats: MessageStats) -> tuple[int, int]:
+        """Return how much of a counter is new, and how much is still missing."""
+        change = int(getattr(stats, name) or 0) - int(getattr(self.stats, name) or 0)
+        missing = self.missing.get(name, 0)
+        if change < 0:
+            return 0, -change
+        return (change - missing, 0) if change >= missing else (change, missing)
 
 
 def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCounters, bool]:
@@ -73,7 +83,7 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
         before = ReadCounters(stats)
 
     def count_new(name: str) -> int:
-        return max(0, int(getattr(stats, name) or 0) - int(getattr(before.stats, name) or 0))
+        return before.count_change(name, stats)[0]
 
     since_ms = min(row.checked_ms, now_ms) - _COUNTED_WITHIN_MS
     messages = ArchivedMessage.objects.filter(broker=row.broker_id, vhost=row.vhost, queue=row.queue)
@@ -95,7 +105,9 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
         expected_acks = stored["recent"]
     # A peek that asks for more messages than there are ends with an empty get.
     polling = before.polling.add_empty_gets(count_new("get_empty") - count_new("get"), now_ms)
-    return ReadCounters(stats, expected_acks, stored["last_id"], polling), has_removed or count_new("get_no_ack") > 0
+    missing = {name: count for name in stats.__struct_fields__ if (count := before.count_change(name, stats)[1])}
+    counters = ReadCounters(stats, expected_acks, stored["last_id"], polling, missing)
+    return counters, has_removed or count_new("get_no_ack") > 0
 
 
 def _has_replay_read_queue(row: CollectedQueue, since_ms: int) -> bool:
