@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -136,6 +136,11 @@ class Comparison:
     def filter_by_status(self, *statuses: Status) -> list[Difference]:
         """Return the differences that have one of the given statuses."""
         return [difference for difference in self.differences if difference.status in statuses]
+
+    def omit_policy_copies(self) -> Comparison:
+        """An import can restore a policy that Warren has removed, but its absence is not drift."""
+        kept = [one for one in self.differences if not _is_policy_copy(one.section, one.object_definition)]
+        return replace(self, differences=kept)
 
     @property
     def unimportable_entries(self) -> list[SkippedEntry]:

@@ -72,7 +72,8 @@ class _LocalTransport:
         return acting.load_backup(get_command_line_actor(), self.broker, None)
 
     def diff_file(self, options: Namespace) -> Json:
-        return DefinitionsDiff.from_comparison(self._compare_with_file(options)).model_dump(mode="json")
+        comparison = self._compare_with_file(options).omit_policy_copies()
+        return DefinitionsDiff.from_comparison(comparison).model_dump(mode="json")
 
     def import_file(self, options: Namespace, on_diff: Callable[[Json], None]) -> Json:
         actor, comparison = get_command_line_actor(), self._compare_with_file(options)

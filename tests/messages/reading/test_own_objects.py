@@ -68,3 +68,7 @@ def test_own_objects_are_not_drift(incident):
     assert compare_definitions(after, Target(before, incident.vhost, is_broker=False)).differences == []
     # A file that has the permanent policy can still restore it.
     assert [one.name for one in compare_definitions(after, Target(before, incident.vhost)).differences] == [NAMES[0]]
+    incident.server.api("DELETE", f"policies/{incident.vhost}/{NAMES[0]}")
+    url = f"/api/v1/brokers/{incident.broker.pk}/definitions/diff?vhost={incident.vhost}"
+    diff = incident.client.post(url, after, content_type="application/json").json()
+    assert (diff["drift"], diff["differences"]) == (False, [])
