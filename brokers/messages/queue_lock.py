@@ -332,7 +332,7 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
 
 @contextmanager
 def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> Iterator[QueueLock]:
-    """Lock a queue for an automatic read, which sets no policy. The lock expires after `lease_ms`.
+    """Lock a queue for automatic work, which never waits. The lock expires after `lease_ms`.
 
     Set the lock's `is_reading` before the first delivery.
 

@@ -123,7 +123,7 @@ def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obst
 
 
 def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstacle | None:
-    """Explain why the read decision isn't free of side effects. An automatic scan never sets a policy."""
+    """Explain why the read decision isn't free of side effects. An automatic scan starts without a policy."""
     decision = ReadDecision(info, build_peek_plan(info.facts))
     if decision.is_free:
         return RAISES_COUNTS if needs_opt_in else None

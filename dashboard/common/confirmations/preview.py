@@ -106,6 +106,8 @@ class Preview:
     @property
     def display_vhost(self) -> str:
         """The vhost to show in the confirmation dialog, if the action affects only one."""
+        if self.kind is DestructiveAction.REMOVE_BROKER:
+            return ""
         vhosts = {loss.vhost for loss in self.losses}
         return self.vhost or (vhosts.pop() if len(vhosts) == 1 else "")
 

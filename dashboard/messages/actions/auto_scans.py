@@ -133,7 +133,7 @@ def save_rule(
 
 
 def delete_rule(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
-    """Delete a rule, and return the queues that are no longer collected. Messages, scans and policies stay."""
+    """Delete a rule, and return the queues that are no longer collected. Messages and scans stay."""
     broker = rule.broker
     with _audit(actor, "auto_scan_rule.delete", rule):
         stopped = _stop_collecting(actor, rule)

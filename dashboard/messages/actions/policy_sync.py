@@ -126,9 +126,8 @@ class _Run:
     def _adopt(self, copy: Policy, queue: str) -> PolicyCopy:
         place = {"broker": self.broker, "vhost": copy.vhost}
         saves = AuditEntry.objects.filter(**place, action="policy.set", subject=copy.name, outcome=ActionOutcome.DONE)
-        return PolicyCopy.objects.get_or_create({"removable_ms": 0 if saves.exists() else None}, **place, queue=queue)[
-            0
-        ]
+        state = {"removable_ms": 0 if saves.exists() else None}
+        return PolicyCopy.objects.get_or_create(state, **place, queue=queue)[0]
 
 
 class _CopySync:

@@ -20,7 +20,7 @@ def preview_shorter_retention(row: CollectedQueue, ttl_ms: int) -> Preview:
     messages = get_messages_outliving(row, ttl_ms)
     period = format_duration(ttl_ms / 1000)
     overdue = messages.filter(archived_ms__lte=clock.now_ms() - ttl_ms).count()
-    detail = f"{overdue:,} already older than {period}"
+    detail = f"{overdue:,} already older than {period}" if overdue else f"Only once they are older than {period}"
     return Preview(
         DestructiveAction.DELETE_ARCHIVED,
         (row.broker,),

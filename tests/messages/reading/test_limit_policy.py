@@ -30,7 +30,7 @@ def test_button_makes_every_read_free(incident):
     incident.run_due_scans()
     assert incident.count_scanned("dead") is None
     dialog = open_notice(incident).follow("Remove delivery limit…")
-    assert "reject-publish (unchanged)" in dialog.text
+    assert "stays reject-publish" in dialog.text
     dialog.press("Save policy")
     assert decide_read(incident.broker, incident.vhost, "dead", COUNT).is_free
     assert AuditEntry.objects.filter(action="policy.set", outcome="done").count() == 1
