@@ -29,7 +29,8 @@ from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temp
 from brokers.topology.reading import fetch_topology, get_recent_topology
 
 MAX_LISTED_BINDINGS: Final = 2000
-_SHORTEST_INTERVAL_S: Final = 0.5
+# A binding that is removed and restored between two checks goes unnoticed.
+_SHORTEST_INTERVAL_S: Final = 0.15
 # Larger topologies are checked less often, so that their checks cost the broker no more.
 _INTERVAL_PER_REQUEST_S: Final = 0.15
 _INTERVAL_PER_BINDING_S: Final = 0.004

@@ -52,6 +52,14 @@ def test_warrens_unbind_takes_no_message_and_the_tap_resumes(broker, here, vhost
     assert "was being deleted" in session.tap.plan.blind_spots[-1]
 
 
+def test_tap_stops_if_a_release_is_never_withdrawn(broker, here, vhost, channel, monkeypatch):
+    monkeypatch.setattr(release, "_LONGEST_RELEASE_S", 1)
+    with watch(here, vhost) as session, release.release_taps(here, vhost, "binding.delete"):
+        assert session.ended.wait(20)
+    assert "paused for too long" in session.end_reason
+    assert list_tap_bindings(broker, vhost) == []
+
+
 def test_bulk_delete_releases_every_tap(here, vhost, channel, monkeypatch):
     monkeypatch.setattr("brokers.messages.tap.source._SHORTEST_INTERVAL_S", 60)
     selection = Selection(
