@@ -20,7 +20,15 @@ _PACKAGES = {
     "access": ("access_audit", "usage_churn"),
     "alerts": ("alert_rules", "problem_list", "usual_range"),
     "cluster": ("definitions_import", "load_pace", "probe_agreement"),
-    "messages": ("archive_pace", "group_page", "large_scans", "live_tap", "protected_peek", "replays_pace"),
+    "messages": (
+        "archive_pace",
+        "check_cost",
+        "group_page",
+        "large_scans",
+        "live_tap",
+        "protected_peek",
+        "replays_pace",
+    ),
     "monitoring": ("memory", "poll_cost", "poll_cpu", "polling", "request_cost", "scaling", "watching_cost"),
     "storage": ("aged", "history"),
     "web": (

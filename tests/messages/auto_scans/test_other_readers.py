@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from brokers.messages import peeking
-from brokers.messages.auto_scans.collecting import checks, clients
+from brokers.messages.auto_scans.collecting import checks, clients, monitor
 from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
@@ -306,3 +306,14 @@ def test_a_full_archive_names_its_largest_queue_to_those_who_may_see_it(site):
     assert "noisy" not in checks.find_obstacle_in_archive(site.broker, "another vhost").reason
     settings = Page.open(signed_in(make_user("maya", Role.ADMINISTRATOR)), "/settings/messages")
     assert "New messages stay in RabbitMQ. The queue noisy.dlq" in settings.text
+
+
+def test_many_queues_take_turns_to_be_checked(site, monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_QUEUES", 2)
+    for name in "abcd":
+        site.declare(f"{name}.dlq")
+    confirm_collecting(site.broker, site.vhost, *site.published)
+    CollectedQueue.objects.update(checked_ms=0)
+    for unchecked in 2, 0:
+        check_collected_queues(site.broker.pk)
+        assert CollectedQueue.objects.filter(checked_ms=0).count() == unchecked

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import logging
+import math
+from collections import Counter
+from typing import Final
 
 from brokers.core.text.formats import format_duration
 from brokers.jobs.periodic.parts import record_failure, record_skip
@@ -17,12 +20,20 @@ from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
+# More queues take turns, one group in each run. Reading and expiry make their own checks first.
+MAX_QUEUES: Final = 100
+_runs_by_broker: Counter[int] = Counter()
+
 
 def check_collected_queues(broker_id: int) -> None:
     """This uses only the management API, because an AMQP request would keep a queue from idling or expiring."""
     session = Session(Broker.objects.get(pk=broker_id))
     rows = get_collected_queues().filter(broker=broker_id)
-    for pk in list(rows.order_by("vhost").values_list("pk", flat=True)):
+    ids = list(rows.order_by("vhost", "pk").values_list("pk", flat=True))
+    groups = math.ceil(len(ids) / MAX_QUEUES) or 1
+    _runs_by_broker[broker_id] += 1
+    first = _runs_by_broker[broker_id] % groups * MAX_QUEUES
+    for pk in ids[first : first + MAX_QUEUES]:
         try:
             if row := rows.filter(pk=pk).first():
                 _check_queue(session, row)
