@@ -9,8 +9,8 @@ import msgspec
 from django.db.models import F
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.collecting import checks
-from brokers.messages.auto_scans.collecting.database_id import read_database_id
 from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling, ReadCounters, compare_counters
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import CollectedQueue

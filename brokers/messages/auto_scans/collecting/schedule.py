@@ -6,12 +6,12 @@ import math
 from typing import Final
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.services import BusyError, create_job
 from brokers.messages.auto_scans import give_way
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import COLLECT, checks
-from brokers.messages.auto_scans.collecting.database_id import read_database_id
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
