@@ -128,6 +128,8 @@ def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: Pee
             hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, now)
         elif replace(now.facts, consumers=info.facts.consumers).may_redirect_dead_letters:
             hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, now)
+        elif now.facts.limit_fixed or not hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, now):
+            logger.warning("The delivery limit of %s returned during a read, and can drop messages.", now.record.name)
     except (BrokerError, queue_lock.QueueBusyError) as error:
         # Giving up would requeue the messages too.
         logger.warning("Could not check the delivery limit of %s again: %s", info.record.name, error.detail)

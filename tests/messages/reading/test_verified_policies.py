@@ -105,3 +105,16 @@ def test_limit_that_returns_during_a_read_destroys_nothing(incident, clock, kind
     report = peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
     assert report.archived == ArchivedMessage.objects.count() == COUNT - incident.count("dead")[0]
     assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
+
+
+def test_limit_that_returns_with_a_dead_letter_route_destroys_nothing(incident, clock):
+    incident.post(f"{incident.api_url}/limit-policy")
+
+    def restore_limit(message):
+        if message.position == COUNT:
+            route = {"dead-letter-exchange": "amq.direct", "message-ttl": 9_000_000}
+            incident.set_policy("top", {"delivery-limit": 0, **route}, priority=500)
+            clock.advance(2)
+
+    peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
+    incident.assert_intact("dead")
