@@ -63,7 +63,8 @@ def keep_raised_limit(broker: Broker, row: QueueHold) -> bool:
     # With a higher priority, it can be verified while the temporary policy still exists.
     policy = msgspec.structs.replace(temporary, name=name, priority=temporary.priority + 1, definition=definition)
     save_policy(broker, policy)
-    state = {"settings": settings, "current_ms": clock.now_ms(), "is_kept": True, "removable_ms": 0}
+    # After a crash, these settings can be of any age.
+    state = {"settings": settings, "current_ms": 0, "is_kept": True, "removable_ms": 0}
     PolicyCopy.objects.update_or_create(state, broker=broker, vhost=row.vhost, queue=row.queue)
     limit_policy_kept.send(PolicyCopy, broker=broker, policy=policy)
     verify_policy(broker, row.queue, policy, lifts_limit=False)
