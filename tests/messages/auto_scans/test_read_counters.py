@@ -36,7 +36,7 @@ def test_one_poll_per_second_is_certain_after_two_checks():
 
 
 @pytest.mark.parametrize(
-    ("acks", "has_reader"), [((60, 60, 100), False), ((60, 101), True), ((60, 61), True), ((60, 100, 140), True)]
+    ("acks", "has_reader"), [((60, 60, 30, 100), False), ((60, 101), True), ((60, 61), True), ((60, 100, 140), True)]
 )
 def test_acks_that_come_back_after_a_partition_are_not_a_reader(db, acks, has_reader):
     row = CollectedQueue(pk=1, broker_id=1, checked_ms=START_MS, read_counters={"stats": {"ack": 100}})

@@ -67,7 +67,7 @@ class ReadCounters(msgspec.Struct, frozen=True):
         change = int(getattr(stats, name) or 0) - int(getattr(self.stats, name) or 0)
         missing = self.missing.get(name, 0)
         if change < 0:
-            return 0, -change
+            return 0, missing - change
         return (change - missing, 0) if change >= missing else (change, missing)
 
 
