@@ -51,6 +51,16 @@ def choose_peek_method(
         return plan_peek(broker, vhost, queue, max_count, allow_policy=allow_policy)
 
 
+def require_repeatable_peek(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> None:
+    """Call this before peeking again only to fetch one message. Raises RefusedError and ActionRefusedError."""
+    _, plan = choose_peek_method(actor, broker, vhost, queue, max_count)
+    if plan.may_archive_all:
+        raise ActionRefusedError(
+            f"Nothing was read, because another peek could archive other messages from {queue}. "
+            "Archive this message first, and then open it in the archive."
+        )
+
+
 def peek_at_messages(
     actor: Actor,
     broker: Broker,

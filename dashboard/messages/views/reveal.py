@@ -92,9 +92,10 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
         start = parse_stream_offset(request.GET.get("from", ""), timezone.get_current_timezone())
     except ValueError as error:
         raise ActionRefusedError("The stream offset is invalid. Peek again.") from error
-    peek = acting.peek_at_messages(
-        get_request_actor(request), broker, vhost, queue, _parse_message_position(request), start
-    )
+    actor = get_request_actor(request)
+    position = _parse_message_position(request)
+    acting.require_repeatable_peek(actor, broker, vhost, queue, position)
+    peek = acting.peek_at_messages(actor, broker, vhost, queue, position, start)
     for found in peek.messages:
         if found.digest == digest:
             return found.raw, True

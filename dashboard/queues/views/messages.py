@@ -142,6 +142,7 @@ def _find_untruncated_message(
     if scan and (stored := find_message(scan, digest)) and not stored.is_body_truncated:
         record_scan_view_in_audit_log(get_request_actor(request), scan)
         return stored.raw
+    acting.require_repeatable_peek(get_request_actor(request), broker, queue.vhost, queue.name, count)
     which = PeekFilter(digest=digest, keep=1)
     read = _peek_messages(get_request_actor(request), broker, queue, count, request.POST.get("from", ""), which)
     if not read.messages:

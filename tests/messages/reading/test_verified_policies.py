@@ -1,6 +1,7 @@
 """Warren reads under a protective policy only if RabbitMQ reports it."""
 
 import pytest
+from django.urls import reverse
 
 from brokers.core import clock
 from brokers.messages import requeue_rules, safety_net
@@ -78,6 +79,10 @@ def test_peek_on_an_untested_version_archives_only_after_saying_so(incident, mon
     assert warning in incident.client.get(f"{incident.api_url}/scan/plan").text
     spec = Spec(vhost=incident.vhost, queue="dead", token="t", allow_policy=True)
     assert dry_run_replay(incident.broker, spec).examined == 0
+    download = reverse(
+        "pages:download_message", args=[incident.broker.pk], query={"vhost": incident.vhost, "name": "dead"}
+    )
+    assert "Nothing was read" in incident.client.post(download, {"letter": "5-00"}, follow=True).text
     assert not ArchivedMessage.objects.exists()
 
     response = incident.client.get(f"{incident.api_url}/messages?count=100&allow_policy=true")
