@@ -31,6 +31,8 @@ class PolicyCopy(models.Model):
     is_kept = models.BooleanField(default=False)
     # From when on it may be removed if it is unused. None if another installation may be using it.
     removable_ms = models.BigIntegerField(null=True)
+    # The database that saved or found it. A copy of that database leaves the policy to the original.
+    database_id = models.TextField(default="", db_default="")
     unused_since_ms = models.BigIntegerField(null=True)
     # A `CopyProblem`, or empty.
     problem = models.CharField(max_length=20, default="")

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.models import PolicyCopy
 
 
 class CollectingMerge:
@@ -29,6 +31,12 @@ class CollectingMerge:
         rows = self._before | restored
         stopped = [rows[key] for key in self._before.keys() ^ restored.keys()]
         return sorted(f"{row.queue} ({row.broker.name}, vhost {row.vhost})" for row in stopped)
+
+
+def take_over_from(source_id: str) -> None:
+    """After a move, this database is the original."""
+    for model in CollectedQueue, PolicyCopy:
+        model.objects.filter(database_id=source_id).update(database_id=read_database_id())
 
 
 def _load_collected_queues() -> dict[tuple[str, bool, str, str], CollectedQueue]:

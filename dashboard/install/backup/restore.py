@@ -22,6 +22,7 @@ from brokers.alerts.channels.services import requeue_undelivered_alerts
 from brokers.alerts.models import Notification
 from brokers.core import clock
 from brokers.core.clock import HOUR_MS
+from brokers.core.database_id import read_database_id
 from brokers.jobs.models import LIVE, Job, JobRequest, JobState
 from brokers.messages.archive.expiry import count_overdue_messages
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
@@ -32,6 +33,7 @@ from dashboard.core.config.keys.required import ADD_KEY, verify_data_is_readable
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.archived_messages import count_archived_messages
 from dashboard.install.backup.backup_writer import create_temp_file_in_data_folder
+from dashboard.install.backup.collecting import take_over_from
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import (
     build_read_only_sqlite_settings,
@@ -197,6 +199,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
         with act(get_command_line_actor(), "backup.move", needs=None, intent={"to": describe_database(target)}) as done:
             done.detail = "Started copying the database."
         target.close()
+        source_id = read_database_id()
         source_settings = connections[DEFAULT_DB_ALIAS].settings_dict
         with (
             switch_default_database(target_settings),
@@ -204,6 +207,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
             transaction.atomic(),
         ):
             moved = replace_all_rows(_SOURCE, is_backup=False)
+            take_over_from(source_id)
             if not moved.access.knows_revocations:
                 rolled_back = RolledBackAccess.objects.using(_SOURCE).values("at", "item")
                 rows.insert_rows(RolledBackAccess, [dict(row) for row in rolled_back])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
 from brokers.messages.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
 from brokers.messages.models import PolicyCopy
@@ -60,6 +61,7 @@ def apply_limit_policy(
         # This leaves the user time to add a rule for an empty queue.
         "removable_ms": 0 if is_followed else clock.now_ms() + clock.HOUR_MS,
         "current_ms": clock.now_ms(),
+        "database_id": read_database_id(),
         "problem": "",
     }
     PolicyCopy.objects.update_or_create(state, broker=broker, vhost=vhost, queue=queue)

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.jobs.periodic.parts import record_failure, record_skip
 from brokers.messages import facts
 from brokers.messages.auto_scans.collected import is_collected
@@ -95,6 +96,10 @@ class _Run:
         self.rules = broker.auto_scan_rules.all()
 
     @cached_property
+    def database_id(self) -> str:
+        return read_database_id()
+
+    @cached_property
     def can_set_policies(self) -> bool:
         return facts.can_set_policies(self.broker)
 
@@ -146,7 +151,10 @@ class _CopySync:
 
     def run(self) -> None:
         row = self._row
-        if self._is_followed:
+        self._save(database_id=row.database_id or self._run.database_id)
+        if row.database_id != self._run.database_id:
+            self._save(removable_ms=None)
+        elif self._is_followed:
             self._save(removable_ms=0)
         problem, detail = self._follow_source()
         if not problem and row.is_kept and self._counts and self._counts[1] > 0:

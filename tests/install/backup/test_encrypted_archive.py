@@ -8,11 +8,13 @@ import pytest
 from django.core.management import CommandError
 
 from brokers.core import clock
+from brokers.core.database_id import read_database_id
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.segments import delete_segments
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive.upkeep import merge_small_segments
+from brokers.messages.auto_scans.collecting.schedule import list_available_queues
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
 from brokers.registry.models import Broker
@@ -172,13 +174,13 @@ def test_restore_never_starts_collecting(shop, backup, empty_file, tmp_path) -> 
 def test_move_keeps_the_messages_and_keeps_collecting(shop, postgres) -> None:
     store_each_kind(shop, "moved")
     rule = AutoScanRule.objects.create(broker=shop, mode="collect")
-    CollectedQueue.objects.create(broker=shop, rule=rule, vhost="/", queue="dead")
+    CollectedQueue.objects.create(broker=shop, rule=rule, vhost="/", queue="dead", database_id=read_database_id())
     before = read_stored()
     url = postgres.create_database()
     run("move-to", url)
     with use_database(url):
         assert read_stored() == before
-        assert CollectedQueue.objects.exists()
+        assert list_available_queues(shop.pk)
 
 
 @on_both_engines

@@ -192,3 +192,17 @@ def test_change_that_an_interrupted_reads_policy_hid_is_not_applied_unseen(incid
     sync(incident)
     assert [one.title for one in incident.list_problems()] == ["Warren’s policy is outdated"]
     incident.assert_intact("dead")
+
+
+def test_copied_database_leaves_the_policy_to_the_original(incident, clock, monkeypatch):
+    save_copy(incident)
+    incident.assert_intact("dead")
+    incident.published["dead"] = 0
+    incident.poll()
+    wait_until(lambda: incident.server.api("GET", f"queues/{incident.vhost}/dead")["messages"] == 0, 60, "it is empty")
+    monkeypatch.setattr("dashboard.messages.actions.policy_sync.read_database_id", lambda: "staging")
+    incident.rule.delete()
+    for _ in range(3):
+        sync(incident)
+        clock.advance(3600)
+    assert NAME in incident.fetch_policies()
