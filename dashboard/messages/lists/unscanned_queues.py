@@ -219,6 +219,9 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
     for place, depth in depths.items():
         scan, broker = scans.get(place), brokers[place[0]]
         scanned = count_remaining_messages(scan) if scan else 0
+        if scan and scan.is_archive:
+            # The index may have grown since this revision was loaded and searched.
+            scanned = min(scanned, scan.count)
         transfer = transfers.get(place[:3], Transfer())
         # A queue's scan already accounts for an archive job that has ended.
         is_depth_outdated = transfer.is_collected or transfer.is_running or (transfer.is_backlog and scan is None)

@@ -27,6 +27,7 @@ from dashboard.integrations.mcp.caller import ToolCallError
 from dashboard.integrations.mcp.tools import failed_messages
 from dashboard.integrations.mcp.write_tools import replay_messages
 from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
+from dashboard.messages.queries.search import Search
 from tests.integrations.mcp.test_acting_tools import extract_confirmation_code, set_caller
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_user, snapshot_queue
@@ -182,6 +183,18 @@ def test_group_is_not_replayed_from_search_while_its_backlog_arrives(site: Site)
     assert "4 messages were not searched" in page.text
     assert "3 messages so far" in page.text
     assert "Replay group…" not in page.links
+
+
+def test_messages_that_are_indexed_during_a_search_count_as_not_searched(site: Site, monkeypatch) -> None:
+    archive_messages(site.broker, site.shop.vhost, "dead", 6, "Warren")
+    index_archives()
+    archive_messages(site.broker, site.shop.vhost, "dead", 1, "Warren")
+    site.poll()
+    monkeypatch.setattr("dashboard.messages.queries.visible_scans._WAIT_S", -1)
+    monkeypatch.setattr(Search, "list_selections", lambda _: index_archives() or [])
+    page = site.open("broker_message_search", q="ORD-6")
+    assert "1 message was not searched" in page.text
+    assert "This page updates by itself" in page.text
 
 
 @pytest.mark.parametrize("is_backlog", [True, False])
