@@ -7,13 +7,16 @@ import pytest
 from brokers.access.models import AccessChange
 from brokers.core.clock import now_ms
 from brokers.findings.faults import ProblemIdentity
+from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
 from brokers.problems.incidents.problem import Problem
+from brokers.rabbitmq.management.structs import Policy
+from brokers.registry.details import VhostDetail
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange
 from dashboard.timeline.queries import TimelineTarget, list_related_changes, read_timeline, select_linked_changes
 from tests.problems.notifications.scene import build_finding
-from tests.support.builders import make_broker
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 from tests.timeline.test_reading import ADMIN, MINUTE, make_audit_entry, make_observed_change
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
@@ -78,3 +81,14 @@ def test_a_limit_is_linked_to_its_own_change_and_to_deploys() -> None:
     assert deploy.title == "Deploy: v2"
     of_vhost = read_timeline(ADMIN, TimelineTarget(broker.pk, "shop"), limit=20).events
     assert [event.position for event in select_linked_changes(problem, of_vhost)] == [limit.position]
+
+
+def test_warrens_own_policy_is_not_blamed_for_a_shorter_ttl() -> None:
+    broker = make_broker("main")
+    copy = Policy(vhost="shop", name="no-delivery-limit-dead", pattern="^dead$", priority=90)
+    vhost = SnapshotObject("", "shop", {}, VhostDetail(policies=(copy,)))
+    append_snapshot(broker, {Kind.VHOST: [vhost], Kind.QUEUE: [snapshot_queue("shop", "dead")]}, at_ms=now_ms())
+    for name in (copy.name, "ttl"):
+        make_observed_change(broker, "policy.set", name, now_ms(), after={"pattern": "^dead$", "definition": {}})
+    problem = Problem(ProblemIdentity(broker.pk, "queue", "shop", "dead", "shorter_retention"), broker)
+    assert [event.summary for event in list_related_changes(ADMIN, problem, now_ms() + 1000)] == ["ttl"]

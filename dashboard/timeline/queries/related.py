@@ -10,8 +10,10 @@ from django.db.models import Q
 from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
+from brokers.findings.faults import COLLECTING_STOPPED, POLICY_COPY, SHORTER_RETENTION
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem
+from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.timeline import compare
 from brokers.timeline.models import AffectedObject
 from brokers.timeline.state import POLICY_KINDS
@@ -52,6 +54,9 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
         found += [_narrow_to_targets(event, targets) for event in events]
     if problem.fault.kind not in _WITH_TIMELINE:
         found += _iter_other_events(rights, problem, start_ms)
+    if problem.fault.code in {SHORTER_RETENTION, COLLECTING_STOPPED, POLICY_COPY}:
+        # Saving Warren's policy isn't the cause, and undoing that can destroy messages.
+        found = [event for event in found if not (event.action == "policy.set" and is_limit_policy(event.summary))]
     distinct = {event.position: event for event in found}
     nearest = sorted(distinct.values(), key=lambda event: (event.is_frequent, -event.at_ms))[:_MOST_EVENTS]
     return tuple(sorted(nearest, key=lambda event: event.position, reverse=True))

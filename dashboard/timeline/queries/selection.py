@@ -13,6 +13,7 @@ from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies import policy
+from brokers.rabbitmq.policies.copies import is_own_policy
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.timeline.models import AffectedObject
@@ -198,6 +199,8 @@ def _add_related_objects(place: EventScope) -> None:
         candidates = [msgspec.convert({**one, "vhost": place.vhost, "name": name}, Policy) for one in versions if one]
         # An import records only the policy's name.
         candidates = candidates or [other for other in current if other.name == name]
+        # Warren's copy passes a change on, instead of overriding it.
+        others = [one for one in others if not is_own_policy(one.name, one.pattern)]
         if any(_is_policy_effective(candidate, others, place, details) for candidate in candidates):
             place.policy_changes.add(pk)
 
