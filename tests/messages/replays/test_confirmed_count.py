@@ -102,6 +102,8 @@ def test_no_more_messages_are_deleted_than_were_confirmed(watched_broker, vhost,
             source.reader.connection.close()
 
     monkeypatch.setattr(QueueSource, "remove_messages", forget_then_lose_connection)
+    # On a busy machine, the first batch could otherwise have all 100.
+    monkeypatch.setattr(QueueSource, "prefetch_count", 10)
     job = run_job_inline(Job.objects.get())
 
     assert 0 < calls[0] < 100
