@@ -29,7 +29,10 @@ FOUND_AT_TARGET: Final = "Warren found this message at its target after a crash,
 MISSED_SOURCE_QUEUE: Final = "The original exchange no longer routes to the queue in which this message failed."
 UNCONFIRMED_HOP: Final = "This message was sent to a delay queue. RabbitMQ drops it if its source queue is then full."
 UNCERTAIN_SOURCE: Final = "This message doesn't name its source queue. It may have failed in a queue that was deleted."
-ONLY_TAPPED: Final = "A live tap may have been this message's only route. If it wasn't, this copy is a duplicate."
+ONLY_TAPPED: Final = (
+    "Kept by a live tap, and possibly a duplicate. To deliver it from the archive, use Put back, or replay it with "
+    "this queue as the target."
+)
 
 _BATCH: Final = 500
 

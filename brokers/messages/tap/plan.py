@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
@@ -59,10 +58,10 @@ def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> It
 
 def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
-        "If anyone deletes a binding or its queue, messages that only that binding matched go to the tap for about "
-        f"{math.ceil(source.check_interval_s)} s, instead of being returned or sent to an alternate exchange. Warren "
-        "keeps them as safety copies, up to a limit. They are lost without notice if the binding is back within that "
-        "time, or if Warren is killed or hangs."
+        "Stop the tap before a deploy. If anyone deletes a binding or its queue, messages that only that binding "
+        f"matched go to the tap for about {source.check_interval_s:.1f} s, instead of being returned or sent to an "
+        "alternate exchange. Warren keeps them as safety copies, up to a limit. They are lost without notice if the "
+        "binding is back within that time, or if Warren is killed or hangs."
     )
     yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
     if source.is_cluster:

@@ -146,7 +146,7 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
     if listed.objects:
         notes.append(
             f"Warren leaves {format_count_with_noun(len(listed.objects), 'object')} on the broker, and its policies "
-            "stop following yours. To clean up first, open Warren’s objects in the broker’s settings."
+            "no longer get your changes. To clean up first, open Warren’s objects in the broker’s settings."
         )
     leftovers = filter(None, [listed.caveat, *map(str, listed.objects)])
     return replace(preview, notes=tuple(notes), leftovers=tuple(leftovers))

@@ -83,7 +83,8 @@ def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObject
     named = broker.objects_seen.filter(kind__in=(Kind.QUEUE, Kind.EXCHANGE), name__startswith=_PREFIX, gone_ms=None)
     for vhost, kind, name in named.values_list("vhost", "kind", "name"):
         objects += describer.describe(vhost, kind, name)
-    return OwnObjects(sorted(objects), f"{reason} Any objects shown are from the last poll.", is_current=False)
+    caveat = f"{reason} This list is from the last poll, and may not show recent changes."
+    return OwnObjects(sorted(objects), caveat, is_current=False)
 
 
 def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObject]:

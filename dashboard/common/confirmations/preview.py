@@ -99,6 +99,10 @@ class Preview:
         return self.always or any(loss.messages != 0 or loss.consumers != 0 for loss in self.losses)
 
     @property
+    def is_at_next_requeue(self) -> bool:
+        return bool(self.losses) and all(loss.is_at_next_requeue for loss in self.losses)
+
+    @property
     def broker_names(self) -> str:
         """The names of the brokers, separated by commas."""
         return ", ".join(broker.name for broker in self.brokers)
@@ -121,7 +125,7 @@ class Preview:
             where = " from Warren’s database"
         if self.lost_message_count == 0:
             return f"No messages will be deleted{where}."
-        if self.lost_message_count is not None and all(loss.is_at_next_requeue for loss in self.losses):
+        if self.lost_message_count is not None and self.is_at_next_requeue:
             return f"The next requeue can destroy up to {format_message_count(self.lost_message_count)}{where}."
         if self.lost_message_count is not None:
             return f"Up to {format_message_count(self.lost_message_count)} will be deleted{where}."

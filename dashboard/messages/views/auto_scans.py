@@ -78,7 +78,11 @@ def add_rule(request: HttpRequest) -> HttpResponse:
         return _render_choice(request, rule, rule.mode, str(error))
     shared = [one.key for one in change.checked if one.other_reader and one.key not in values["accepted_queues"]]
     if shared and rule.mode == FollowMode.COLLECT:
-        messages.warning(request, f"Saved the rule, but another reader stops collecting for {_name_queues(shared)}.")
+        warning = f"Saved the rule, but another reader stops collecting for {_name_queues(shared)}."
+        if rule.only_queue:
+            remedy = "To collect anyway, select “Collect despite other readers”."
+            return _render_choice(request, rule, rule.mode, f"{warning} {remedy}")
+        messages.warning(request, warning)
     else:
         _report_verdicts(request, rule, change.checked)
     return _finish_stopping(request, rule.broker, change.stopped)

@@ -149,7 +149,7 @@ def test_a_shovel_whose_target_is_down_keeps_its_messages(broker, site, refusing
     admin = make_user("maya", Role.ADMINISTRATOR)
     dialog = open_dialog(site, admin, QUEUE)
     assert "The shovel to-central is configured to read the queue." in dialog.text
-    assert "another reader stops collecting" in dialog.press("Start collecting").text
+    assert "To collect anyway" in dialog.press("Start collecting").text
     assert offer(site, 1) == 51
     dialog.press("Start collecting", accepted_queues=dialog.fields("Start collecting")["collect_queues"])
     assert offer(site, 1) == 0
