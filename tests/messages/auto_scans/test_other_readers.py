@@ -142,6 +142,7 @@ def test_an_hourly_job_that_always_finds_the_queue_empty_gets_its_turn(broker, s
 
 
 def test_a_shovel_whose_target_is_down_keeps_its_messages(broker, site, refusing_url):
+    broker.skip_without("rabbitmq_shovel_management")
     start(site)
     add_shovel(site, "to-central", refusing_url)
     assert offer(site, 50) == 50
