@@ -231,7 +231,7 @@ def test_page_includes_risky_routes_after_a_warning_and_reports_copies(page, ser
     expect(page.locator("#tap-copies")).to_contain_text("Copies may be duplicates")
     assert find_axe_violations(page) == []
     page.goto(server.url + page.get_by_role("link", name="View the safety copies").get_attribute("href"))
-    expect(page.locator("#safety-copies")).to_contain_text("A live tap may have been")
+    expect(page.locator("#safety-copies")).to_contain_text("Kept by a live tap")
 
 
 def unbind_during_traffic(broker, vhost, channel):
