@@ -31,6 +31,7 @@ from dashboard.core.config.data_folder import FILES_DIR
 from dashboard.core.config.keys.required import WrongKeysError, verify_keys_for_upgrade
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
+from dashboard.install.empty_database import create_if_empty
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.install.supervisor.start_checks import CannotStartError
@@ -62,7 +63,7 @@ def prepare_installation(
     the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
-        migrated = _migrate_if_keys_fit(say)
+        migrated = create_if_empty(connections[DEFAULT_DB_ALIAS]) or _migrate_if_keys_fit(say)
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         create_rollback_guard()

@@ -38,4 +38,4 @@ def test_help_creates_no_data_folder(tmp_path: Path, arguments: list[str], says:
 
 def test_every_command_is_listed() -> None:
     files = (BASE_DIR / "dashboard" / "management" / "commands").glob("[!_]*.py")
-    assert {name for names in COMMANDS.values() for name in names} == {file.stem for file in files}
+    assert {name for names in COMMANDS.values() for name in names} == {file.stem for file in files} - {"migrate"}

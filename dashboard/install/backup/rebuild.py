@@ -18,7 +18,6 @@ from typing import Any
 from allauth.mfa.models import Authenticator
 from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connection, connections, transaction
-from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import SET_NULL, Sum
 
@@ -44,6 +43,7 @@ from dashboard.install.backup.databases import (
     switch_default_database,
 )
 from dashboard.install.backup.models import RolledBackAccess
+from dashboard.install.empty_database import create_schema
 from dashboard.install.preparation import list_unapplied_migrations
 from dashboard.install.rollback_guard import drop_rollback_guard
 
@@ -99,7 +99,7 @@ def rebuild_database(*, ignore_damage: bool) -> Iterator[Rebuild]:
                 old_schema = _set_aside_unknown_tables()
                 drop_rollback_guard()
                 _drop_tables()
-                _create_tables(DEFAULT_DB_ALIAS)
+                create_schema(connections[DEFAULT_DB_ALIAS])
                 rows.copy_tables(_SALVAGED, _ALIAS, DEFAULT_DB_ALIAS)
                 # PostgreSQL can't truncate a table that has deferred checks pending.
                 connection.check_constraints()
@@ -125,7 +125,7 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
     """Copy the readable tables to a new SQLite file, and return what is lost with the others."""
     lost, reason = [], ""
     with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)) as target:
-        _create_tables(_ALIAS)
+        create_schema(target)
         target.disable_constraint_checking()
         for model, stored_model in _match_stored_models().items():
             try:
@@ -186,10 +186,6 @@ def _remove_dangling_references(model: Any) -> None:
                     f"{action.format(table, column)} WHERE {column} IS NOT NULL "  # noqa: S608 - names of our own
                     f"AND {column} NOT IN (SELECT id FROM {field.related_model._meta.db_table})"
                 )
-
-
-def _create_tables(alias: str) -> None:
-    rows.create_tables(apps.get_models(), connections[alias], MigrationLoader(None).graph.nodes)
 
 
 def _list_known_tables() -> set[str]:
