@@ -11,6 +11,7 @@ from pathlib import Path
 import hypothesis
 import pika
 import pytest
+import pytest_timeout
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
@@ -25,6 +26,7 @@ from tests.support.installs.downloads import skip_unavailable
 from tests.support.rabbitmq import brokers
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.versions import parse_version
+from tests.support.waiting import scale_timeout
 
 # Hypothesis is slow on a busy machine, which says nothing about the code. Every run uses the same examples.
 hypothesis.settings.register_profile(
@@ -91,6 +93,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.any_broker)
         if _SLOW & names or item.get_closest_marker("faults"):
             item.add_marker(pytest.mark.slow)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_timeout_set_timer(item: pytest.Item, settings: pytest_timeout.Settings) -> bool:
+    return pytest_timeout.pytest_timeout_set_timer(item, settings._replace(timeout=scale_timeout(settings.timeout)))
 
 
 def pytest_sessionstart() -> None:

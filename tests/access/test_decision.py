@@ -10,6 +10,7 @@ from brokers.rabbitmq.permissions.question import Question, parse_access_questio
 from tests.access.permission_oracle import PermissionOracle
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 def test_access_check_handles_generated_queue_names_and_empty_keys(broker: TestBroker, vhost: str) -> None:
@@ -22,7 +23,7 @@ def test_access_check_handles_generated_queue_names_and_empty_keys(broker: TestB
     tried.put(f"topic-permissions/{vhost}/{user}", {"exchange": "", "write": "^never$", "read": ""})
     try:
         own = tried.channel(user).queue_declare("", durable=True).method.queue
-        found = tried.session.get(f"{broker.management}/api/definitions", timeout=20).content
+        found = tried.session.get(f"{broker.management}/api/definitions", timeout=scale_timeout(20)).content
         access = build_access_index(msgspec.json.decode(found, type=Definitions), "", "")
         for fields, allowed in (
             ({"operation": "queue.declare", "queue": ""}, True),

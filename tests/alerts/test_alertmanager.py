@@ -23,7 +23,7 @@ from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import end_alerts, make_alerts, make_rule
 from tests.support.builders import make_broker
 from tests.support.installs.downloads import UNAVAILABLE
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import free_port
 
 PROGRAM = shutil.which("prometheus-alertmanager")
@@ -78,7 +78,7 @@ def alertmanager(receiver: Receiver, tmp_path: Path, settings: Any) -> Iterator[
             yield url
         finally:
             process.kill()
-            process.wait(20)
+            process.wait(scale_timeout(20))
 
 
 def _is_ready(url: str) -> bool:
@@ -101,7 +101,7 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
     create_due_notifications()
     send_due_notifications(channel.pk)
     wait_until(lambda: get_last_notified() == {("firing", "a"), ("firing", "b")}, 30, "both fire")
-    held = requests.get(f"{alertmanager}/api/v2/alerts", timeout=5).json()
+    held = requests.get(f"{alertmanager}/api/v2/alerts", timeout=scale_timeout(5)).json()
     assert {one["labels"]["vhost"] for one in held} == {"shop"}
     assert held[0]["annotations"]["summary"].startswith(
         f"{held[0]['labels']['object']} in shop on shop: consumer lag 13 min 14 s"
@@ -119,7 +119,7 @@ def deliver(channel: Channel, alertmanager: str) -> dict[str, dict[str, str]]:
     create_due_notifications()
     Notification.objects.exclude(next_try_ms=None).update(next_try_ms=0)
     send_due_notifications(channel.pk)
-    active = requests.get(f"{alertmanager}/api/v2/alerts", timeout=5).json()
+    active = requests.get(f"{alertmanager}/api/v2/alerts", timeout=scale_timeout(5)).json()
     by_object = {one["labels"]["object"]: one["labels"] for one in active}
     assert len(by_object) == len(active), "An object has two alerts."
     return by_object

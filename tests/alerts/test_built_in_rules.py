@@ -14,7 +14,7 @@ from pika.exceptions import AMQPError, UnroutableError
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.support.rabbitmq.local_cluster import LocalCluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
 
 # The built-in rules with shorter durations, because the broker adds its own delays.
@@ -52,7 +52,7 @@ class TroubleGenerator:
     def end(self) -> None:
         """Stop the publisher and purge the queues."""
         self._over.set()
-        self._thread.join(30)
+        self._thread.join(scale_timeout(30))
         with pika.BlockingConnection(pika.URLParameters(self._address)) as connection:
             for queue in ("left", "held", "dead"):
                 connection.channel().queue_purge(queue)
@@ -92,7 +92,7 @@ def test_built_in_rules_fire_on_a_real_cluster(
     api = server.api(server.token())
 
     def post(path: str, document: dict[str, Any]) -> None:
-        answer = api.post(f"{server.url}/api/v1/alerts/{path}", json=document, timeout=30)
+        answer = api.post(f"{server.url}/api/v1/alerts/{path}", json=document, timeout=scale_timeout(30))
         assert answer.status_code == 201, answer.text
 
     post("channels", {"name": "on-call", "kind": "webhook", "settings": {"url": receiver.url}, "fallback": True})

@@ -28,6 +28,7 @@ from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiv
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 from tests.support.clock import Clock
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 
 pytestmark = pytest.mark.gate
@@ -354,18 +355,18 @@ def test_sending_a_test_notification_reports_the_response(receiver: Receiver) ->
 def test_slow_receiver_does_not_block_other_channels(receiver: Receiver) -> None:
     with http_receiver() as slow:
         go_on = threading.Event()
-        slow.answer = lambda handler: (go_on.wait(9), status(200)(handler))[1]
+        slow.answer = lambda handler: (go_on.wait(scale_timeout(9)), status(200)(handler))[1]
         one, other = make_webhook("slow", slow.url), make_webhook("quick", receiver.url)
         for number in range(3):
             notify(one, f"s{number}")
             notify(other, f"q{number}")
         courier = DeliveryThreads()
         assert courier.start_due_deliveries() == 2
-        courier._threads[other.pk].join(8)
+        courier._threads[other.pk].join(scale_timeout(8))
         assert list_titles(receiver) == ["q0", "q1", "q2"]
         assert courier.start_due_deliveries() == 0
         go_on.set()
-        courier.join(10)
+        courier.join(scale_timeout(10))
         assert list_titles(slow) == ["s0", "s1", "s2"]
     assert {
         deserialize_notification(one.message).title for one in Notification.objects.filter(outcome=Outcome.SENT)

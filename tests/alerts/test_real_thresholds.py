@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from tests.alerts.receivers import http_receiver
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -15,10 +15,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 def add_rules(server, vhost, receiver, *rules):
     api, url = server.api(server.token()), f"{server.url}/api/v1/alerts"
     channel = {"name": vhost, "kind": "webhook", "settings": {"url": receiver.url}}
-    assert api.post(f"{url}/channels", json=channel, timeout=60).status_code == 201
+    assert api.post(f"{url}/channels", json=channel, timeout=scale_timeout(60)).status_code == 201
     for rule in rules:
         body = rule | {"name": f"{rule['name']} {vhost}", "vhost": vhost, "notify": [vhost]}
-        created = api.post(f"{url}/rules", json=body, timeout=60)
+        created = api.post(f"{url}/rules", json=body, timeout=scale_timeout(60))
         assert created.status_code == 201, created.text
     return api
 
@@ -43,7 +43,9 @@ def test_auto_delete_queue_that_leaves_with_its_consumer_notifies(shop_dashboard
 
     def is_known():
         amqp.process_data_events()
-        queues = api.get(f"{shop_dashboard.url}/api/v1/brokers/1/queues", params={"vhost": vhost}, timeout=60).json()
+        queues = api.get(
+            f"{shop_dashboard.url}/api/v1/brokers/1/queues", params={"vhost": vhost}, timeout=scale_timeout(60)
+        ).json()
         return any(queue["figures"]["consumers"] == 1 and queue["type"] for queue in queues["items"])
 
     with http_receiver() as receiver:
@@ -56,7 +58,9 @@ def test_auto_delete_queue_that_leaves_with_its_consumer_notifies(shop_dashboard
         sent = wait_for_message(shop_dashboard, receiver, "Shipping", "firing", amqp)
         assert sent["title"].startswith("Warning: Queue missing (shipping")
         assert "the queue is gone" in sent["text"]
-        problems = api.get(f"{shop_dashboard.url}/api/v1/problems", params={"vhost": vhost}, timeout=60).json()
+        problems = api.get(
+            f"{shop_dashboard.url}/api/v1/problems", params={"vhost": vhost}, timeout=scale_timeout(60)
+        ).json()
         assert any("The queue is gone." in str(problem) for problem in problems["items"])
 
         subscribe()

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.alerts.receivers import http_receiver
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
@@ -29,11 +29,11 @@ def test_new_exception_notifies_the_owner_and_a_replay_resolves_it(
     api = server.api(server.token())
 
     def post(path, **body):
-        response = api.post(f"{server.url}/api/v1/{path}", json=body, timeout=60)
+        response = api.post(f"{server.url}/api/v1/{path}", json=body, timeout=scale_timeout(60))
         assert response.ok, response.text
 
     def get(path):
-        return api.get(f"{server.url}/api/v1/{path}", timeout=60).json()
+        return api.get(f"{server.url}/api/v1/{path}", timeout=scale_timeout(60)).json()
 
     with http_receiver() as receiver:
 

@@ -99,23 +99,23 @@ def test_page_works_before_plotly_loads(page: Page, server: DashboardServer, vho
     page.route("**/plotly.min*.js", lambda route: held.append(route))  # noqa: PLW0108 - Playwright needs a function
     with page.expect_request("**/plotly.min*.js"), page.expect_response(re.compile("/queue/asked")):
         page.reload()
-    expect(page.locator("#live-state")).to_have_attribute("data-state", re.compile("live|late"), timeout=SLOW_MS)
-    expect(page.locator("[data-chart-legend=waiting] [data-chart-last=ready]")).to_have_text("1", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_attribute("data-state", re.compile("live|late"))
+    expect(page.locator("[data-chart-legend=waiting] [data-chart-last=ready]")).to_have_text("1")
     assert page.evaluate("globalThis.Plotly") is None
     held.pop().continue_()
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1])
     before = get_trace(page)["range"]
     for _ in range(41):
         channel.basic_publish("", "orders", b"x")
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 42], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 42])
     moved = f"([one, end]) => ({DRAWN})(one).range[1] > end"
-    page.wait_for_function(moved, arg=[["waiting", "ready"], before[1]], timeout=SLOW_MS)
+    page.wait_for_function(moved, arg=[["waiting", "ready"], before[1]])
     expect(page.locator("[data-chart-legend=waiting] [data-chart-last=ready]")).to_have_text("42")
 
 
 def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_queue_page(page, server, vhost, range="5m")
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1])
     follow = page.locator("[data-time-action=toggle]")
     expect(follow).to_have_accessible_name(re.compile("Pause"))
     wide = get_trace(page)["range"]
@@ -131,7 +131,7 @@ def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: st
     fixed = get_trace(page)["range"]
     assert get_trace(page, "flow", "publish")["range"] == fixed
     channel.basic_publish("", "orders", b"x")
-    expect(page.locator('[data-live$=".ready"]').first).to_have_text("2", timeout=SLOW_MS)
+    expect(page.locator('[data-live$=".ready"]').first).to_have_text("2")
     assert get_trace(page)["range"] == fixed
     # The URL reproduces the same window.
     page.reload()
@@ -139,14 +139,14 @@ def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: st
     assert get_trace(page)["range"] == fixed
     page.go_back()
     # Going back reloads the page.
-    expect(follow).to_have_accessible_name(re.compile("Pause"), timeout=SLOW_MS)
+    expect(follow).to_have_accessible_name(re.compile("Pause"))
     page.wait_for_selector("[data-chart=waiting] .main-svg")
     drag(page, 0.4, 0.8)
     expect(follow).to_have_accessible_name("Back to live")
     page.locator("[data-chart=waiting] .nsewdrag").dblclick()
     expect(follow).to_have_accessible_name(re.compile("Pause"))
     assert parse_qs(urlsplit(page.url).query)["range"] == ["5m"]
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 2], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 2])
 
 
 @pytest.mark.parametrize("zone", ["America/New_York", "Europe/Madrid"])
@@ -155,7 +155,7 @@ def test_hover_and_zoom_respect_the_time_zone(
 ) -> None:
     page = new_context(timezone_id=zone).new_page()
     open_queue_page(page, server, vhost, range="5m")
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1])
     told = page.evaluate("JSON.parse(document.getElementById('chart-waiting').textContent)")
     assert told["zone"] == zone
     at = read_hover_time(page)
@@ -202,9 +202,9 @@ def test_html_in_queue_names_is_escaped(page: Page, server: DashboardServer, vho
     page.on("dialog", lambda dialog: (said.append(dialog.message), dialog.dismiss()))
     open_queue_page(page, server, vhost, HOSTILE, range="5m")
     expect(page.locator("h1 bdi")).to_have_text(HOSTILE)
-    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 0], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=["waiting", "ready", 0])
     assert read_hover_time(page)
-    expect(page.locator("#consumers-now")).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator("#consumers-now")).to_be_visible()
     expect(page).to_have_title(f"{HOSTILE} · Warren")
     assert not said
     assert page.locator("main img, main a[href^='javascript']").count() == 0
@@ -257,5 +257,4 @@ def test_overview_chart_adds_newly_backlogged_queues(
         channel.basic_publish("", "backlog", b"x")
     page.wait_for_function(
         "() => document.querySelector('[data-chart=depth]').data.find((one) => one.name === 'backlog')?.y.includes(7)",
-        timeout=SLOW_MS,
     )

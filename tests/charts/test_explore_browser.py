@@ -82,11 +82,11 @@ def test_link_and_exports_match_the_zoomed_chart(
         build_series_param("ready", vhost, HOSTILE),
     ]
     open_chart(page, server, vhost, *lines, ("range", "5m"))
-    page.wait_for_function(LAST_IS, arg=[0, 1], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=[0, 1])
     # The chart updates live.
     for _ in range(4):
         channel.basic_publish("", "orders", b"x")
-    page.wait_for_function(LAST_IS, arg=[0, 5], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=[0, 5])
     expect(page.locator("[data-chart-last=s0]")).to_have_text("5")
     assert page.evaluate("() => Boolean(document.querySelector('[data-chart=explore]').layout.yaxis2)")
     assert page.evaluate("document.title") == "Charts · Warren"
@@ -177,14 +177,14 @@ def test_empty_list_gains_and_loses_queues_while_open(
     page.get_by_label("Object name").fill("half typed")
     channel.queue_declare("late.one", durable=True)
     channel.basic_publish("", "late.one", b"x")
-    expect(page.locator("[data-chart-last]")).to_have_text("1", timeout=SLOW_MS)
+    expect(page.locator("[data-chart-last]")).to_have_text("1")
     page.wait_for_selector(f"{PLOT} .main-svg")
     expect(page.get_by_label("Object name")).to_have_value("half typed")
     assert find_axe_violations(page) == []
     with page.expect_download():
         page.locator("[data-chart-png]").click()
     channel.queue_delete("late.one")
-    expect(page.get_by_text("No queues match.")).to_be_visible(timeout=SLOW_MS)
+    expect(page.get_by_text("No queues match.")).to_be_visible()
     expect(page.locator(PLOT)).to_have_count(0)
 
 
@@ -279,7 +279,7 @@ def test_notes_can_be_added_and_removed_on_charts(
     other.get_by_role("button", name="Remove note").click()
     expect(other.locator("#notes")).not_to_contain_text(note)
     # Another open page drops the marker without a reload.
-    expect(mark).to_have_count(0, timeout=SLOW_MS)
+    expect(mark).to_have_count(0)
 
 
 def test_charts_page_fits_a_phone(
@@ -301,7 +301,7 @@ def test_charts_page_fits_a_phone(
 
 def test_hidden_tab_does_not_redraw(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_chart(page, server, vhost, build_series_param("ready", vhost, "orders"), ("range", "5m"))
-    page.wait_for_function(LAST_IS, arg=[0, 1], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=[0, 1])
     drawn = "() => { window.drawn = 0; document.querySelector('[data-chart=explore]')"
     page.evaluate(f"{drawn}.addEventListener('warren:drawn', () => {{ window.drawn += 1; }}); }}")
     page.evaluate(
@@ -319,4 +319,4 @@ def test_hidden_tab_does_not_redraw(page: Page, server: DashboardServer, vhost: 
         "() => { Object.defineProperty(document, 'hidden', { get: () => false, configurable: true }); "
         "document.dispatchEvent(new Event('visibilitychange')); }"
     )
-    page.wait_for_function(LAST_IS, arg=[0, 2], timeout=SLOW_MS)
+    page.wait_for_function(LAST_IS, arg=[0, 2])

@@ -22,7 +22,7 @@ from dashboard.charts.queries.list_candidates import _catalogs
 from dashboard.charts.queries.page import build_chart_card, build_chart_page, read_live_points
 from dashboard.charts.queries.visible_url import restrict_chart_url
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.django_db
 EVERYTHING = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
@@ -116,7 +116,7 @@ def test_large_broker_shows_current_leaders_until_it_is_ranked(monkeypatch, capl
     errors = [OSError("disk")]
 
     def read_slowly(*_, **__):
-        may_read.wait(30)
+        may_read.wait(scale_timeout(30))
         if errors:
             raise errors.pop()
         return history

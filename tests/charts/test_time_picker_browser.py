@@ -16,8 +16,6 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400)]
-# Polls slow down on a busy machine.
-SLOW_MS = 150_000
 # Like a live update after a notice above the page header has disappeared.
 REFRESH = """async () => {
   const { morph } = await import(new URL('../core/morph.js', document.querySelector('script[src*="/shell/main"]').src));
@@ -56,7 +54,7 @@ def test_range_follows_the_user_in_each_tab(page: Page, vhost: str, amqp: pika.B
     name = f"orders-{vhost}"
     amqp.channel().queue_declare(name, durable=True)
     page.goto(f"brokers/1/queues?vhost={vhost}")
-    expect(page.locator("main").get_by_role("link", name=name)).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator("main").get_by_role("link", name=name)).to_be_visible()
     follow(page.locator("[data-go=o]"))
     get_label(page).click()
     follow(page.get_by_role("link", name="Last 6 hours"))
@@ -153,7 +151,7 @@ def test_utc_applies_everywhere_and_keeps_the_range(page: Page) -> None:
     with other.expect_navigation():
         follow(page.get_by_role("button", name="UTC", exact=True))
     expect(get_label(page)).to_contain_text("05:00 to 06:30")
-    expect(page.locator("[data-chart] .xtick", has_text="06:00").first).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator("[data-chart] .xtick", has_text="06:00").first).to_be_visible()
     expect(other.locator(".foot__zone")).to_have_text("UTC")
     page.close()
 

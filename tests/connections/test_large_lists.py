@@ -14,6 +14,7 @@ from tests.brokers.polling.conftest import Poll
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.simulated.cluster import SimulatedCluster, SimulatedNode
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import read_html
 
 
@@ -27,7 +28,7 @@ class SlowListingCluster(SimulatedCluster):
     def _build_api_response(self, segments: list[str], node: SimulatedNode) -> Any:
         if segments[0] != "connections":
             return super()._build_api_response(segments, node)
-        self.ready.wait(30)
+        self.ready.wait(scale_timeout(30))
         return [{"name": "10.0.0.7:40000 -> 10.0.0.1:5672", "vhost": "/", "user_provided_name": "order-api"}]
 
 

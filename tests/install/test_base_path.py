@@ -18,7 +18,7 @@ from tests.alerts.receivers import http_receiver
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers import services
 from tests.support.servers.postgres import Postgres
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import ADMIN, DashboardServer, _prepare_data_dir, sign_in
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -69,7 +69,9 @@ def test_all_urls_start_with_the_base_path(vhost: str, amqp: pika.BlockingConnec
     queue_url = f"{server.url}/api/v1/brokers/1/queues/{vhost}/{quote('a/b', safe='')}"
     wait_until(lambda: api.get(queue_url).ok, 180, "the queue is polled", lambda: server.log)
     assert api.get(f"{server.url}/api/v1/openapi.json").json()["servers"] == [{"url": BASE_PATH}]
-    gateway = requests.get(f"{server.url}/rabbitmq/shop/api/queues/{vhost}/a%2Fb", auth=(ADMIN, token), timeout=60)
+    gateway = requests.get(
+        f"{server.url}/rabbitmq/shop/api/queues/{vhost}/a%2Fb", auth=(ADMIN, token), timeout=scale_timeout(60)
+    )
     assert gateway.json()["name"] == "a/b"
     # Health checks and proxies that strip the path.
     direct = f"http://127.0.0.1:{server.environment['WARREN_PORT']}"
@@ -119,7 +121,7 @@ def _crawl(server: DashboardServer, browser: requests.Session) -> int:
         if kind in seen:
             continue
         seen.add(kind)
-        response = browser.get(urljoin(server.url, url), timeout=60)
+        response = browser.get(urljoin(server.url, url), timeout=scale_timeout(60))
         assert response.url.startswith(server.url), url
         # Other tests delete their queues and vhosts meanwhile, so only nginx's own 404 is an error.
         assert response.status_code < 500, url

@@ -20,6 +20,7 @@ from dashboard.install.checks.local_checks import check_settings
 from dashboard.install.checks.registry import CHECKS, Stage, run_checks
 from dashboard.install.checks.startup import enforce_checks
 from dashboard.install.supervisor.start_checks import CannotStartError
+from tests.support.waiting import scale_timeout
 
 
 def test_checks_need_only_earlier_checks() -> None:
@@ -117,7 +118,9 @@ def test_unwritable_data_folder_fails_only_the_probe(tmp_path: Path, caplog: pyt
 def test_old_redis_success_is_not_reported_while_a_check_hangs(monkeypatch):
     cache, timed_out = redis_status._StatusCache(), threading.Event()
     cache._status = redis_status.RedisStatus(Finding("Redis", "Responding."), None)
-    monkeypatch.setattr(redis_status, "check_redis", lambda: timed_out.wait(30) and Finding("Redis", "Down.", "Fix."))
+    monkeypatch.setattr(
+        redis_status, "check_redis", lambda: timed_out.wait(scale_timeout(30)) and Finding("Redis", "Down.", "Fix.")
+    )
     assert cache.get() is None
     timed_out.set()
     cache._pending.result()

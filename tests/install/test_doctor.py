@@ -15,7 +15,7 @@ import pytest
 from brokers.registry.models import Broker
 from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.install.checks import key_check, local_checks, process_health
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -28,7 +28,7 @@ def doctor(server: DashboardServer, **environment: str) -> subprocess.CompletedP
         env={**server.environment, **environment},
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=scale_timeout(120),
         check=False,
     )
 

@@ -16,6 +16,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.install import preparation
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.preparation import register_brokers
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -72,7 +73,7 @@ def test_install_lock_waits_for_another_process(settings: Any, tmp_path: Path) -
     def first() -> None:
         with hold_installation_lock(said.append):
             inside.set()
-            leave.wait(30)
+            leave.wait(scale_timeout(30))
         connections.close_all()
 
     def second() -> None:
@@ -82,10 +83,10 @@ def test_install_lock_waits_for_another_process(settings: Any, tmp_path: Path) -
 
     threads = [threading.Thread(target=first), threading.Thread(target=second)]
     threads[0].start()
-    assert inside.wait(30)
+    assert inside.wait(scale_timeout(30))
     threads[1].start()
     for thread in threads:
-        thread.join(30)
+        thread.join(scale_timeout(30))
     assert said == [f"Another process is preparing {tmp_path}. Waiting for it to finish.", "second"]
 
 

@@ -19,6 +19,7 @@ import requests
 
 from dashboard import command_line
 from tests.support.servers.postgres import Postgres
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(420)]
@@ -77,11 +78,11 @@ def test_web_process_waits_for_migrations(tmp_path: Path) -> None:
         _wait(lambda: "Run `manage.py prepare`" in log.read_text(), web, log)
         subprocess.run([sys.executable, manage, "prepare"], cwd=tmp_path, env=given, check=True, capture_output=True)
         _wait(lambda: _is_responding(f"http://127.0.0.1:{port}/readyz"), web, log)
-        assert requests.get(f"http://127.0.0.1:{port}/", timeout=30).ok
+        assert requests.get(f"http://127.0.0.1:{port}/", timeout=scale_timeout(30)).ok
     finally:
         # The command has exec'd the web process, so the signal reaches it.
         web.send_signal(signal.SIGTERM)
-        web.wait(30)
+        web.wait(scale_timeout(30))
     assert web.returncode in {0, -signal.SIGTERM}
 
 
@@ -99,7 +100,7 @@ def test_waiting_process_survives_a_database_disconnect(tmp_path: Path, postgres
         _wait(lambda: b"celery" in Path(f"/proc/{beat.pid}/cmdline").read_bytes(), beat, log)
     finally:
         beat.kill()
-        beat.wait(30)
+        beat.wait(scale_timeout(30))
 
 
 @pytest.mark.parametrize("arguments", [["up"], ["run", "worker"]])
@@ -145,13 +146,13 @@ def test_ctrl_c_ends_a_command_without_a_traceback(monkeypatch: pytest.MonkeyPat
 
 def _is_responding(url: str) -> bool:
     try:
-        return requests.get(url, timeout=5).ok
+        return requests.get(url, timeout=scale_timeout(5)).ok
     except requests.RequestException:
         return False
 
 
 def _wait(happened: Callable[[], bool], process: subprocess.Popen[bytes], log: Path) -> None:
-    end = time.monotonic() + 180
+    end = time.monotonic() + scale_timeout(180)
     while not happened():
         assert process.poll() is None, log.read_text()
         assert time.monotonic() < end, log.read_text()

@@ -23,7 +23,7 @@ from tests.install.separate_processes import manage, run_python, start
 from tests.support.builders import make_broker, make_user
 from tests.support.servers.services import plain_redis
 from tests.support.simulated.misbehaving import misbehaving_server, respond_with
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import free_port
 from tests.support.warren.pages import read_html
 
@@ -100,14 +100,14 @@ def test_probes_follow_redis(given: dict[str, str], tmp_path: Path) -> None:
     with start(given, log, "prepare", "--wait", "120") as prepare:
         wait_until(lambda: "Waiting: Can't use Redis" in log.read_text(), 120, "prepare waits", log.read_text)
         with plain_redis(port):
-            assert prepare.wait(240) == 0
+            assert prepare.wait(scale_timeout(240)) == 0
     with ExitStack() as stack:
         processes = {name: stack.enter_context(start(given, log, "run", name)) for name in ("web", *WORKERS)}
         for _ in ("down at the start", "killed"):
             wait_for(f"Can't use Redis at 127.0.0.1:{port}/0", *WORKERS)
             with plain_redis(port):
                 wait_for("", *WORKERS)
-        readiness = requests.get(f"http://127.0.0.1:{given['WARREN_PORT']}/readyz", timeout=60)
+        readiness = requests.get(f"http://127.0.0.1:{given['WARREN_PORT']}/readyz", timeout=scale_timeout(60))
         assert readiness.status_code == 200
         assert all(process.poll() is None for process in processes.values())
 

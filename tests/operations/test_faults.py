@@ -30,6 +30,7 @@ from dashboard.operations.actions.undo import undo_audit_entry
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker, run_job_inline
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -41,11 +42,13 @@ class Proxy(BaseHTTPRequestHandler):
     def handle_request(self):
         server, body = self.server, self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if self.command != "GET":
-            server.release.wait(60)
+            server.release.wait(scale_timeout(60))
         status, content = 500, b"{}"
         if not (self.command == "GET" and server.fails_reads):
             headers = {name: self.headers[name] for name in ("Authorization", "Content-Type") if name in self.headers}
-            answer = requests.request(self.command, server.target + self.path, data=body, headers=headers, timeout=30)
+            answer = requests.request(
+                self.command, server.target + self.path, data=body, headers=headers, timeout=scale_timeout(30)
+            )
             status, content = answer.status_code, answer.content
         self.send_response(status)
         self.send_header("Content-Type", "application/json")

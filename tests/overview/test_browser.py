@@ -11,12 +11,11 @@ from pika.exceptions import AMQPError
 from playwright.sync_api import BrowserContext, Page, expect
 
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.warren.browser import sign_in_page
+from tests.support.warren.browser import TIMEOUT_MS, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 # Polls slow down on a busy machine.
-SLOW_MS = 150_000
 
 
 @pytest.fixture(scope="module")
@@ -63,14 +62,14 @@ def test_user_can_navigate_to_a_stalled_consumer_by_keyboard(
     page = new_context().new_page()
     sign_in_page(page, server)
     page.goto(f"{server.url}/?vhost={vhost}")
-    expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=2 * SLOW_MS)
+    expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=2 * TIMEOUT_MS)
     page.set_viewport_size({"width": 360, "height": 800})
     assert page.locator("#needs li > div", has_text=stalled).bounding_box()["width"] > 250
     page.set_viewport_size({"width": 1440, "height": 900})
     tab_to(page, stalled)
     page.keyboard.press("Enter")
     says = "nightly-mailer on 127.0.0.1 has 20 unacked messages and is not acking."
-    expect(page.locator("#status")).to_contain_text(says, timeout=SLOW_MS)
+    expect(page.locator("#status")).to_contain_text(says)
     row = page.locator("tr").filter(has_text="nightly-mailer")
     tab_to(page, "Show consumers")
     page.keyboard.press("Enter")

@@ -14,6 +14,7 @@ from playwright.sync_api import Page, expect
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -44,7 +45,7 @@ def test_owner_acknowledges_incident_and_undoes_policy_change(
     api = server.api(server.token())
 
     def post(path: str, **body: Any) -> None:
-        response = api.post(f"{server.url}/api/v1/{path}", json=body, timeout=60)
+        response = api.post(f"{server.url}/api/v1/{path}", json=body, timeout=scale_timeout(60))
         assert response.ok, response.text
 
     with http_receiver() as payments, http_receiver() as others:

@@ -7,11 +7,10 @@ from playwright.sync_api import expect
 
 from tests.alerts.receivers import http_receiver
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
-SLOW_MS = 60_000
 
 
 @pytest.fixture
@@ -43,7 +42,9 @@ def start(make_dashboard, production_broker, receiver):
 
 
 def create(server, kind, body):
-    response = server.api(server.token()).post(f"{server.url}/api/v1/alerts/{kind}", json=body, timeout=60)
+    response = server.api(server.token()).post(
+        f"{server.url}/api/v1/alerts/{kind}", json=body, timeout=scale_timeout(60)
+    )
     assert response.status_code == 201, response.text
 
 
@@ -88,7 +89,7 @@ def test_checklist_is_completed_with_its_own_buttons(start, page, production_bro
     sign_in_page(page, server)
     page.get_by_role("link", name="Finish setup").click()
     page.get_by_role("button", name="Test users").click()
-    expect(page.locator("#broker-users")).to_contain_text("rabbitmqctl add_user warren-admin", timeout=SLOW_MS)
+    expect(page.locator("#broker-users")).to_contain_text("rabbitmqctl add_user warren-admin")
     assert find_axe_violations(page) == []
 
     page.get_by_role("link", name="Edit broker").click()
@@ -106,7 +107,7 @@ def test_checklist_is_completed_with_its_own_buttons(start, page, production_bro
         if link:
             page.get_by_role("link", name=link).click()
         page.get_by_role("button", name=button).click()
-        expect(page.locator(f"#{key}").get_by_role("img", name="Done")).to_be_visible(timeout=SLOW_MS)
+        expect(page.locator(f"#{key}").get_by_role("img", name="Done")).to_be_visible()
     server.manage("backup", str(tmp_path / "warren.backup"))
 
     wait_until(lambda: any(not one.body for one in receiver.requests), 150, "a heartbeat", lambda: server.log)

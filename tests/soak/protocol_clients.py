@@ -16,7 +16,7 @@ from proton.utils import BlockingConnection
 from rstream import AMQPMessage, Consumer, ConsumerOffsetSpecification, OffsetType, Producer, amqp_decoder
 
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 BACKLOG, RATE, DRAINED_A_SECOND = 2_000, 10, 100
 # Two poll intervals.
@@ -81,11 +81,11 @@ class Clients:
         for thread in self.threads:
             thread.start()
         for one in self.queues:
-            assert one.ready.wait(60), f"The clients of {one.name} did not start."
+            assert one.ready.wait(scale_timeout(60)), f"The clients of {one.name} did not start."
 
     def stop(self) -> None:
         self.over.set()
-        ends = time.monotonic() + 5
+        ends = time.monotonic() + scale_timeout(5)
         for thread in self.threads:
             thread.join(max(0.0, ends - time.monotonic()))
 
@@ -93,7 +93,7 @@ class Clients:
         address = urlsplit(self.broker.amqp)
         return BlockingConnection(
             f"amqp://{address.hostname}:{address.port}",
-            timeout=20,
+            timeout=scale_timeout(20),
             user=self.broker.username,
             password=self.broker.password,
             allowed_mechs="PLAIN",
@@ -140,7 +140,7 @@ class Clients:
         reader.subscribe(topic, qos=1)
         reader.loop_start()
         sender.loop_start()
-        assert subscribed.wait(20), "The MQTT subscription was not answered."
+        assert subscribed.wait(scale_timeout(20)), "The MQTT subscription was not answered."
         if one.use == "backlog":
             reader.disconnect()
             reader.loop_stop()

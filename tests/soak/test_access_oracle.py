@@ -19,6 +19,7 @@ from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.node import evaluate_on_node
 from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.waiting import scale_timeout
 
 pytestmark = SOAK_MARKS
 
@@ -118,7 +119,9 @@ def test_expressions_match_the_brokers_regex_engine(broker: TestBroker, tmp_path
 
 def _fetch_access(broker: TestBroker) -> AccessIndex:
     def get(path: str) -> requests.Response:
-        return requests.get(f"{broker.management}/api/{path}", auth=(broker.username, broker.password), timeout=60)
+        return requests.get(
+            f"{broker.management}/api/{path}", auth=(broker.username, broker.password), timeout=scale_timeout(60)
+        )
 
     overview = get("overview").json()
     found = msgspec.json.decode(get("definitions").content, type=Definitions)

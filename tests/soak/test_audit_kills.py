@@ -22,7 +22,7 @@ import psutil
 import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
 from tests.support.warren.processes import list_process_tree
 
@@ -86,7 +86,7 @@ def test_forwarding_loses_no_entries(scheme: str, tmp_path: Path) -> None:
     environment = {"WARREN_AUDIT_FORWARD": f"{scheme}://127.0.0.1:{port}", "WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 
     def query_entry_ids(condition: str) -> set[int]:
-        with closing(sqlite3.connect(tmp_path / "data" / "warren.sqlite3", timeout=20)) as database:
+        with closing(sqlite3.connect(tmp_path / "data" / "warren.sqlite3", timeout=scale_timeout(20))) as database:
             return {row[0] for row in database.execute(f"SELECT id FROM accounts_auditentry WHERE {condition}")}
 
     receiver = _start_receiver(scheme, port, stored)

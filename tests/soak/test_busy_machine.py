@@ -23,6 +23,7 @@ import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 pytestmark = SOAK_MARKS
@@ -135,26 +136,32 @@ def _monitor_demo(
 ) -> tuple[StateChecker, float]:
     """Monitor the demo, and return the checker and the alert's delay in seconds (0 if none fired)."""
     api, address = demo.api(demo.token(seconds=300)), f"{demo.url}/api/v1"
-    while not api.get(f"{address}/brokers", timeout=60).json()["items"][0]["polled_at"]:
+    while not api.get(f"{address}/brokers", timeout=scale_timeout(60)).json()["items"][0]["polled_at"]:
         time.sleep(2)
     broker = LocalBroker(**json.loads((demo.data_dir / "rabbitmq" / "broker.json").read_text()))
     work, judge, alert_s = Workload(broker), StateChecker(), 0.0
-    assert api.post(f"{address}/alerts/rules", json=RULE, timeout=60).status_code == 201
+    assert api.post(f"{address}/alerts/rules", json=RULE, timeout=scale_timeout(60)).status_code == 201
     spin = f"import signal\nsignal.alarm({int(seconds) + 60})\nwhile True: pass"
     loops += [subprocess.Popen([sys.executable, "-c", spin]) for _ in range(count)]
     began, stopped = time.time(), 0.0
     while time.time() < began + seconds:
         time.sleep(EVERY_S)
-        reported = api.get(f"{address}/brokers/1/queues?page_size=500", timeout=60).json()["items"]
+        reported = api.get(f"{address}/brokers/1/queues?page_size=500", timeout=scale_timeout(60)).json()["items"]
         now = time.time()
-        truth = requests.get(f"{broker.management}/api/queues", auth=(broker.username, broker.password), timeout=60)
+        truth = requests.get(
+            f"{broker.management}/api/queues", auth=(broker.username, broker.password), timeout=scale_timeout(60)
+        )
         judge.record_reading(
             reported, {f"{one['vhost']}/{one['name']}": one for one in truth.json() if "messages" in one}, now
         )
         if not stopped and now > began + seconds / 2:
             work.consumer_over.set()
             stopped = now
-        if stopped and not alert_s and api.get(f"{address}/alerts?state=firing", timeout=60).json()["total"]:
+        if (
+            stopped
+            and not alert_s
+            and api.get(f"{address}/alerts?state=firing", timeout=scale_timeout(60)).json()["total"]
+        ):
             alert_s = time.time() - stopped
     work.over.set()
     return judge, alert_s

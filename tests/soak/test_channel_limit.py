@@ -14,7 +14,7 @@ from tests.support.messages.dead_letters import register_test_broker, replay
 from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.broker_memory import consume_positions, fill_queue
 from tests.support.rabbitmq.own_broker import run_production_broker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(900)]
 
@@ -31,7 +31,7 @@ def node(tmp_path_factory):
 
 def fetch_usage(broker):
     """Return the node's numbers of connections and channels."""
-    text = requests.get(broker.prometheus, timeout=30).text
+    text = requests.get(broker.prometheus, timeout=scale_timeout(30)).text
     return [int(re.search(rf"(?m)^rabbitmq_{kind} (\d+)", text)[1]) for kind in ("connections", "channels")]
 
 

@@ -25,6 +25,7 @@ from tests.support.rabbitmq.brokers import (
     list_broker_versions,
 )
 from tests.support.traffic.situations import CompletedPhase, ScenarioRunner, Script, build_scripts
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import start_dashboard
 
 pytestmark = SOAK_MARKS
@@ -97,7 +98,9 @@ def run_scenarios(brokers: Sequence[TestBroker], acts: Sequence[Script]) -> list
 
 
 def _evaluate_stage(data_dir: Path, stage: ScenarioRunner) -> list[PhaseResult]:
-    with closing(sqlite3.connect(f"file:{data_dir / 'warren.sqlite3'}?mode=ro", uri=True, timeout=20)) as database:
+    with closing(
+        sqlite3.connect(f"file:{data_dir / 'warren.sqlite3'}?mode=ro", uri=True, timeout=scale_timeout(20))
+    ) as database:
         (broker_id,) = database.execute(
             "SELECT id FROM registry_broker WHERE name = ?", (f"on-{stage.broker.version}",)
         ).fetchone()

@@ -12,6 +12,7 @@ import pytest
 
 from tests.install.durability.test_full_disk import small_disk  # noqa: F401 - a fixture
 from tests.soak.size import SOAK_MARKS
+from tests.support.waiting import scale_timeout
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 
@@ -24,7 +25,7 @@ def test_compaction_and_rollups_survive_a_full_disk(small_disk: Path) -> None:  
         env={name: value for name, value in os.environ.items() if not name.startswith("WARREN_")},
         capture_output=True,
         text=True,
-        timeout=280,
+        timeout=scale_timeout(280),
         check=False,
     )
     assert done.returncode == 0, done.stderr

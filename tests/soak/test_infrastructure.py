@@ -19,6 +19,7 @@ from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.servers import services
 from tests.support.servers.postgres import Postgres
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
@@ -58,7 +59,7 @@ class Polls:
 
 
 def wait_until(condition: Callable[[], bool], error: str) -> None:
-    end = time.monotonic() + 180
+    end = time.monotonic() + scale_timeout(180)
     while not condition():
         assert time.monotonic() < end, error
         time.sleep(1)
@@ -101,7 +102,7 @@ def test_pages_and_polls_work_behind_pgbouncer(installation: Installation) -> No
         statuses: Counter[int] = Counter()
         while time.time() < start + MINUTES * 60:
             page = PAGES[(number + statuses.total()) % len(PAGES)]
-            statuses[sessions[number].get(server.url + page, timeout=60).status_code] += 1
+            statuses[sessions[number].get(server.url + page, timeout=scale_timeout(60)).status_code] += 1
             if number == 0:
                 polls.read()
             time.sleep(3)

@@ -19,6 +19,7 @@ from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 from tests.support.rabbitmq import brokers
 from tests.support.traffic import lag_judge, lag_run
 from tests.support.traffic.aged_load import AgedLoad, build_queue_scenarios
+from tests.support.waiting import scale_timeout
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
 
@@ -82,7 +83,7 @@ def _record_load(tmp_path: Path) -> list[lag_judge.LagRecording]:
         for load in loads.values():
             load.start()
         lag_run.poll_for([row.id for row in rows.values()], SECONDS + 2)
-        truths = {version: load.wait(60) for version, load in loads.items()}
+        truths = {version: load.wait(scale_timeout(60)) for version, load in loads.items()}
         records = [
             lag_judge.build_recording(rows[version], version, vhosts[version], truths[version]) for version in rows
         ]

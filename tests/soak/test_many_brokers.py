@@ -32,6 +32,7 @@ from tests.support.rabbitmq.brokers import get_test_broker, list_broker_versions
 from tests.support.servers.postgres import make_cluster
 from tests.support.servers.services import plain_redis
 from tests.support.simulated.cluster import SimulatedCluster
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
@@ -75,7 +76,7 @@ class Processes:
             one.terminate()
         for one in self.running.values():
             try:
-                one.wait(10)
+                one.wait(scale_timeout(10))
             except subprocess.TimeoutExpired:
                 one.kill()
 

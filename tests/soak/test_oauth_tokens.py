@@ -17,6 +17,7 @@ import pytest
 
 from tests.brokers.hosted.secured_broker import SecuredBroker, secured_broker
 from tests.soak.size import SOAK_MARKS, choose_size
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = SOAK_MARKS
@@ -39,7 +40,7 @@ def test_polling_and_a_replay_outlive_their_tokens(
     session, count = server.api(server.token(seconds=300)), RATE * REPLAY_S
 
     def call_api(method: str, path: str, body: Any = None) -> Any:
-        response = session.request(method, f"{server.url}/api/v1{path}", json=body, timeout=120)
+        response = session.request(method, f"{server.url}/api/v1{path}", json=body, timeout=scale_timeout(120))
         assert response.ok, response.text
         return response.json()
 

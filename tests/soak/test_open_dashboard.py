@@ -12,6 +12,7 @@ import pytest
 import yaml
 from playwright.sync_api import expect
 
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import sign_in_page
 
 MINUTES = float(os.environ.get("WARREN_TEST_DASHBOARD_MINUTES", "30"))
@@ -63,7 +64,7 @@ def run_traffic(page, broker, vhost, seconds) -> None:
 
 
 def wait_for_new_points(page, broker, vhost) -> None:
-    since_ms, end = time.time() * 1000, time.monotonic() + 120
+    since_ms, end = time.time() * 1000, time.monotonic() + scale_timeout(120)
     while sum(at_ms > since_ms for at_ms in page.evaluate("drawnUpTo").values()) < len(SERIES):
         assert time.monotonic() < end, f"Not all panels drew a point after {since_ms}: {page.evaluate('drawnUpTo')}"
         run_traffic(page, broker, vhost, 2)
@@ -119,7 +120,7 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     complaints.found[:] = [text for text in complaints.found if "net::ERR_" not in text]
     watch_for_half_of_the_run()
     wait_for_new_points(page, any_broker, vhost)
-    expect(page.locator("[data-panel]").first).to_contain_text(temporary[-1], timeout=120_000)
+    expect(page.locator("[data-panel]").first).to_contain_text(temporary[-1])
 
     def compute_growth(name: str, first: int) -> float:
         return median(one[name] for one in samples[-5:]) / median(one[name] for one in samples[first : first + 5]) - 1

@@ -15,14 +15,14 @@ from tests.soak.kills.report import format_round, format_totals
 from tests.soak.kills.runner import RoundRunner
 from tests.soak.kills.warren import Warren
 from tests.soak.size import SOAK_MARKS, choose_size
-from tests.support.rabbitmq.brokers import list_broker_versions
+from tests.support.rabbitmq.brokers import list_version_params
 from tests.support.rabbitmq.own_broker import OwnBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 
 # Seed 2 kills the broker, and seed 9 the job worker.
 SEEDS = choose_size([2, 9], full=list(range(9000, 9040)))
-VERSIONS = [pytest.param(one, marks=pytest.mark.version(number=one)) for one in list_broker_versions()]
+VERSIONS = list_version_params()
 
 
 @pytest.fixture(scope="module", params=VERSIONS)

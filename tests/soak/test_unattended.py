@@ -31,6 +31,7 @@ from tests.support.rabbitmq.node import read_node
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.rabbitmq.production_profile import build_node_options
 from tests.support.rabbitmq.versions import VERSIONS
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer
 
 SECONDS = 60 * float(os.environ.get("WARREN_TEST_UNATTENDED_MINUTES") or choose_size(15, full=120))
@@ -66,7 +67,7 @@ def test_resources_level_off_and_each_incident_notifies_once(
         api = server.api(server.token(seconds=START_S))
 
         def post(path: str, body: dict[str, Any]) -> None:
-            response = api.post(f"{server.url}/api/v1{path}", json=body, timeout=120)
+            response = api.post(f"{server.url}/api/v1{path}", json=body, timeout=scale_timeout(120))
             assert response.ok, response.text
 
         post("/alerts/channels", {"name": CHANNEL, "kind": "webhook", "settings": {"url": webhook_url}})

@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from typing import TypeVar
 
 T = TypeVar("T")
 
+# A long timeout delays only a failing test, so the default already allows for a slow or busy machine.
+_TIMEOUT_SCALE = float(os.environ.get("WARREN_TEST_TIMEOUT_SCALE") or 3)
+
+
+def scale_timeout(seconds: float) -> float:
+    """Return how long to wait for something that takes at most `seconds` on a quiet machine."""
+    return seconds * _TIMEOUT_SCALE
+
 
 def wait_until(ask: Callable[[], T], seconds: float, what: str, log: Callable[[], str] = str) -> T:
     """Call `ask` until it returns a truthy value, and return that value.
 
-    On timeout, raises AssertionError with `what` and the log.
+    After the scaled timeout, raises AssertionError with `what` and the log.
     """
-    end = time.monotonic() + seconds
+    started, timeout = time.monotonic(), scale_timeout(seconds)
     while not (answer := ask()):
-        assert time.monotonic() < end, f"Not within {seconds:g} s: {what}\n{log()}"
-        time.sleep(0.05)
+        waited = time.monotonic() - started
+        assert waited < timeout, f"Not within {timeout:g} s: {what}\n{log()}"
+        # Asking often during a long wait would take CPU time from the process that the test is waiting for.
+        time.sleep(min(0.5, max(0.02, waited / 20)))
     return answer

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
-SLOW_MS = 150_000
 
 
 def test_timeline_updates_live_and_fits_a_phone(page, shop_dashboard, vhost, complaints):
@@ -21,12 +21,14 @@ def test_timeline_updates_live_and_fits_a_phone(page, shop_dashboard, vhost, com
     expect(page.locator(".feed")).to_contain_text(f"Deploy: <b>{vhost}</b> 2.0")
 
     api = shop_dashboard.api(shop_dashboard.token())
-    note = api.post(f"{shop_dashboard.url}/api/v1/annotations", json={"kind": "rollback", "text": vhost}, timeout=30)
-    expect(page.locator(".feed")).to_contain_text(f"Rollback: {vhost}", timeout=SLOW_MS)
+    note = api.post(
+        f"{shop_dashboard.url}/api/v1/annotations", json={"kind": "rollback", "text": vhost}, timeout=scale_timeout(30)
+    )
+    expect(page.locator(".feed")).to_contain_text(f"Rollback: {vhost}")
     assert page.evaluate("() => document.documentElement.scrollWidth <= innerWidth")
 
     # Notes on all brokers would appear on the charts of other tests.
-    api.delete(f"{shop_dashboard.url}{note.headers['Location']}", timeout=30).raise_for_status()
+    api.delete(f"{shop_dashboard.url}{note.headers['Location']}", timeout=scale_timeout(30)).raise_for_status()
     page.get_by_role("link", name="Remove: Deploy").click()
     page.get_by_role("button", name="Remove note").click()
     expect(page.get_by_text("No matching events")).to_be_visible()

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 class Login(NamedTuple):
@@ -94,7 +95,7 @@ class Comparison:
 
     def _read_both_ways(self, step: str) -> tuple[Result, Result]:
         """Read until the results agree, because the broker may refresh its statistics between two calls."""
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + scale_timeout(20)
         while True:
             direct, gateway = self.call(self.direct, step), self.call(self.gateway, step)
             if direct == gateway or time.monotonic() > deadline:

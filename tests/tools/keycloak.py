@@ -16,7 +16,7 @@ from typing import Any
 
 import requests
 
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import free_port
 from tests.tools.installs import QUICK_JVM, install_keycloak
 
@@ -34,9 +34,13 @@ class Keycloak:
     def api(self, method: str, path: str, body: Any = None) -> requests.Response:
         """Call the admin API. `path` is relative to `/admin/realms/`."""
         form = {"grant_type": "client_credentials", "client_id": "tests", "client_secret": self.password}
-        token = requests.post(f"{self.url}/realms/master/protocol/openid-connect/token", data=form, timeout=120).json()
+        token = requests.post(
+            f"{self.url}/realms/master/protocol/openid-connect/token", data=form, timeout=scale_timeout(120)
+        ).json()
         headers = {"Authorization": f"Bearer {token['access_token']}"}
-        response = requests.request(method, f"{self.url}/admin/realms/{path}", json=body, headers=headers, timeout=120)
+        response = requests.request(
+            method, f"{self.url}/admin/realms/{path}", json=body, headers=headers, timeout=scale_timeout(120)
+        )
         assert response.ok, response.text
         return response
 
@@ -96,7 +100,10 @@ def run_keycloak(log: Path) -> Iterator[Keycloak]:
 
     def is_ready() -> bool:
         assert process.poll() is None, log.read_text()
-        return "Listening on" in log.read_text() and requests.get(f"{keycloak.url}/realms/master", timeout=120).ok
+        return (
+            "Listening on" in log.read_text()
+            and requests.get(f"{keycloak.url}/realms/master", timeout=scale_timeout(120)).ok
+        )
 
     try:
         wait_until(is_ready, 400, "Keycloak starts", log.read_text)

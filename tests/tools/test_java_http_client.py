@@ -7,6 +7,7 @@ from pathlib import Path
 import pika
 import pytest
 
+from tests.support.waiting import scale_timeout
 from tests.tools.comparison import Result
 from tests.tools.installs import HTTP_CLIENT, install_java_library
 
@@ -185,5 +186,5 @@ def test_jdk_client_that_offers_http2_keeps_its_request_body(create_login, any_b
     login, path = create_login("administrator"), f"exchanges/{vhost}/shop"
     source = Path(__file__).with_name("DeclareExchange.java")
     command = [*install_java_library("http-client", HTTP_CLIENT), source, f"{login.url}/{path}", login.password]
-    status = subprocess.check_output(command, text=True, timeout=120)
+    status = subprocess.check_output(command, text=True, timeout=scale_timeout(120))
     assert (status, any_broker.api("GET", path)["type"]) == ("201", "topic")

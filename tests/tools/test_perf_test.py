@@ -7,6 +7,7 @@ from statistics import median
 
 import pytest
 
+from tests.support.waiting import scale_timeout
 from tests.tools.installs import PERF_TEST, install_java_library
 
 COLUMNS = {
@@ -32,7 +33,7 @@ def perf_test(any_broker, vhost, tmp_path):
             *("--uri", f"{any_broker.amqp.rpartition('/')[0]}/{vhost}", "-u", "orders", "--auto-delete", "false"),
             *flags.split(),
         ]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=scale_timeout(200), check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         rows = list(csv.DictReader(results.read_text().splitlines()))
         return {name: median(float(row[name] or 0) for row in rows) for name in rows[0] if name != "id"}

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
+from tests.support.waiting import scale_timeout
 from tests.tools.comparison import Result
 from tests.tools.installs import install_rabbitmqadmin
 
@@ -132,7 +133,9 @@ def call(vhost, tmp_path):
             *("--vhost", vhost, "--non-interactive", *shlex.split(step)),
         ]
         # Another HOME keeps the developer's own configuration file out.
-        done = subprocess.run(command, env={"HOME": tmp_path}, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(
+            command, env={"HOME": tmp_path}, capture_output=True, text=True, timeout=scale_timeout(60), check=False
+        )
         output = (done.stdout + done.stderr).replace(login.url, "")
         return Result(done.returncode, re.sub(" +", " ", output))
 

@@ -20,6 +20,7 @@ from brokers.topology.journey import DeadLetterStep, trace_message
 from brokers.topology.reading import fetch_topology
 from tests.support.messages.peeks import build_amqp_address, string_field
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 _TYPES = ("direct", "fanout", "topic", "headers", "headers")
 _QUEUES = 6
@@ -48,7 +49,7 @@ def find_wrong_routes(
     Return the number of copies that arrived, and the messages whose routes were mispredicted.
     """
     expected: Counter[tuple[str, bytes]] = Counter()
-    with closing(connect(build_amqp_address(broker, vhost), "random routes", timeout=60)) as connection:
+    with closing(connect(build_amqp_address(broker, vhost), "random routes", timeout=scale_timeout(60))) as connection:
         channel = connection.channel()
         for seed in seeds:
             _declare(channel, seed)
@@ -62,7 +63,7 @@ def find_wrong_routes(
                 deaths = {(death.queue, death.key): death for death in journey.deaths}
                 expected.update((end, body) for queue in journey.queues for end in _ends(deaths, key, (queue,)))
         arrived: Counter[tuple[str, bytes]] = Counter()
-        deadline, before = time.monotonic() + 60, -1
+        deadline, before = time.monotonic() + scale_timeout(60), -1
         # Repeat until a pass finds nothing, so that extra copies are detected too.
         while arrived.total() != before or (expected - arrived and time.monotonic() < deadline):
             before = arrived.total()

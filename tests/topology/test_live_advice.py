@@ -26,6 +26,7 @@ from tests.support.builders import make_user, snapshot_queue
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.simulated.topologies import build_topology
+from tests.support.waiting import scale_timeout
 from tests.support.warren.detectors import build_context
 from tests.topology.test_advice import queue
 
@@ -104,7 +105,7 @@ def test_misbehaving_client_appears_only_in_its_vhost(
         return advice, sum(box.icon == "conn" for box in page["picture"].boxes)
 
     titles = ["No prefetch limit"]
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + scale_timeout(120)
     while (seen := shown(vhost)) != ([(title, broker.username) for title in titles], 2):
         assert time.monotonic() < deadline, seen
         amqp.sleep(0.5)

@@ -26,7 +26,7 @@ from dashboard.topology import actions as retries
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import read_html
 
 
@@ -234,7 +234,7 @@ def test_failed_message_is_retried_then_dead_lettered_once(
     expected = {"0": 1, "1": 2, "2": 3, "9": 3} | ({} if delayed else {"stray": 1})
     tries: Counter[str] = Counter()
     at: dict[str, list[float]] = {}
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + scale_timeout(60)
     while time.monotonic() < deadline and (tries != expected or _count(channel, "work.dlq") < 1):
         method, _, body = channel.basic_get("work")
         if method is None:

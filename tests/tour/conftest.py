@@ -14,6 +14,7 @@ import pytest
 
 from dashboard.core.config.data_folder import BASE_DIR
 from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 
 IMAGE = "localhost/warren-tour"
@@ -43,7 +44,7 @@ class ComposeDemo:
         return self.compose("logs", "warren")
 
     def wait_for_log(self, pattern: str) -> re.Match[str]:
-        deadline = time.monotonic() + 480
+        deadline = time.monotonic() + scale_timeout(480)
         while not (found := re.search(pattern, log := self.read_log())):
             assert time.monotonic() < deadline, log
             time.sleep(5)

@@ -9,11 +9,10 @@ import pytest
 from playwright.sync_api import Expect
 
 from dashboard.core.config.data_folder import BASE_DIR
+from tests.support.warren.browser import TIMEOUT_MS
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser, pytest.mark.timeout(1200)]
-PATIENCE_MS = 120_000
 expect = Expect()
-expect.set_options(timeout=PATIENCE_MS)
 PASSWORD = r"with the password (\S+)"
 ALERT = r"'payments-oncall': 'Critical: High payment lag .* (http[^\s']+)"
 QUEUE = "/brokers/1/queue?vhost=shop&name=payments.capture"
@@ -23,7 +22,7 @@ QUEUE = "/brokers/1/queue?vhost=shop&name=payments.capture"
 def page(browser, demo):
     password = demo.wait_for_log(PASSWORD)[1]
     page = browser.new_page(base_url=demo.url, viewport={"width": 1440, "height": 1000}, reduced_motion="reduce")
-    page.set_default_timeout(PATIENCE_MS)
+    page.set_default_timeout(TIMEOUT_MS)
     page.goto("/")
     page.fill("[name=username]", "admin")
     page.fill("[name=password]", password)

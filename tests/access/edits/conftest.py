@@ -21,6 +21,7 @@ from brokers.registry.models import Broker
 from tests.messages.replays.conftest import worker
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 __all__ = ["worker"]
 
@@ -83,7 +84,7 @@ class BrokerSandbox:
     def whoami(self, user: str, password: str) -> int:
         """Return the HTTP status of /api/whoami for these credentials."""
         auth = (user.encode(), password.encode())
-        return requests.get(f"{self.real.management}/api/whoami", auth=auth, timeout=20).status_code
+        return requests.get(f"{self.real.management}/api/whoami", auth=auth, timeout=scale_timeout(20)).status_code
 
     def clean(self) -> None:
         """Delete the users and vhosts that this test created."""

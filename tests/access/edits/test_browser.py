@@ -35,7 +35,7 @@ def test_user_can_fix_a_permission_problem_and_undo_it(
     sign_in_page(page, server)
     page.goto(findings)
     found = page.get_by_text("old-orders-x")
-    expect(found.first).to_be_visible(timeout=60_000)
+    expect(found.first).to_be_visible()
     page.get_by_role("link", name="Fix").first.click()
     expect(page.get_by_label("Read", exact=True)).to_have_value("^orders$")
     page.get_by_role("button", name="Preview").click()

@@ -23,7 +23,6 @@ def test_operator_checks_a_permission_and_filters_the_matrix(
     context = new_context()
     name = settings.SESSION_COOKIE_NAME
     context.add_cookies([{"name": name, "value": operator.cookies[name].value, "url": live_server.url}])
-    context.set_default_timeout(60_000)
     page = context.new_page()
     page.goto(f"{live_server.url}/brokers/{shop.pk}/access")
     page.get_by_label("User", exact=True).fill("shipping")

@@ -67,14 +67,14 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     def save(comment, reviewed):
         dialog.get_by_label("Comment").fill(comment)
         dialog.get_by_role("button", name="Save decision").click()
-        expect(page.get_by_text(f"{reviewed} of 5 users reviewed")).to_be_visible(timeout=60_000)
+        expect(page.get_by_text(f"{reviewed} of 5 users reviewed")).to_be_visible()
 
     sign_in_page(page, shop_dashboard)
     page.goto(f"{shop_dashboard.url}/brokers/1/access/reviews?vhost={vhost}")
     page.get_by_role("link", name="Start review").click()
     dialog.get_by_label("Name").fill("Q4 access review")
     dialog.get_by_role("button", name="Start review").click()
-    expect(page.get_by_text("0 of 5 users reviewed")).to_be_visible(timeout=60_000)
+    expect(page.get_by_text("0 of 5 users reviewed")).to_be_visible()
 
     choose(worker, "Narrow")
     expect(dialog.get_by_label("Configure", exact=True)).to_have_value(re.compile("unused"))
@@ -98,10 +98,10 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     save("Checked with the owners.", 5)
 
     page.get_by_role("button", name="Apply 2 changes").click()
-    expect(page.locator("h1")).to_contain_text("Not applied", timeout=60_000)
+    expect(page.locator("h1")).to_contain_text("Not applied")
     assert place.row(worker, vhost) == EVERYTHING
     page.get_by_role("button", name="Apply 2 changes").click()
-    expect(page.locator("h1 .badge")).to_have_text("Applied", timeout=60_000)
+    expect(page.locator("h1 .badge")).to_have_text("Applied")
     names = ("payments.capture", "payments.dlx", "unused", "orders.export")
     allowed = {key: tuple(filter(re.compile(text).search, names)) for key, text in place.row(worker, vhost).items()}
     assert allowed == {"configure": names[:2], "write": names[:3], "read": names[:1]}
@@ -110,7 +110,7 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     page.get_by_role("link", name="Back to review").click()
     page.get_by_role("link", name="Close review").click()
     dialog.get_by_role("button", name="Close review").click()
-    expect(page.locator("h1 .badge")).to_have_text("Closed", timeout=60_000)
+    expect(page.locator("h1 .badge")).to_have_text("Closed")
     expect(page.get_by_role("group", name="Decision for")).to_have_count(0)
     page.get_by_role("button", name="Export report").click()
     page.get_by_role("link", name="Printable report").click()

@@ -27,7 +27,7 @@ from tests.access.usage.test_listener import wait_for_listener
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.traffic.lag_run import run_poll_now
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.detectors import build_context
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(900)]
@@ -76,7 +76,9 @@ class Applications:
             self.run_cron_jobs()
             assert next(billing.consume("invoices", auto_ack=True, inactivity_timeout=30))[2] == b"order"
             command = [sys.executable, "-m", "tests.access.reviews.celery_app"]
-            client = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=200, check=False)
+            client = subprocess.run(
+                command, env=environment, capture_output=True, text=True, timeout=scale_timeout(200), check=False
+            )
             assert client.returncode == 0, client.stderr + self.log.read_text()
             yield
         assert "ACCESS_REFUSED" not in self.log.read_text()

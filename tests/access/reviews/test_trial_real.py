@@ -14,7 +14,7 @@ from playwright.sync_api import expect
 from tests.access.usage.conftest import add_user, connect_as
 from tests.alerts.receivers import http_receiver, mail_receiver
 from tests.support.rabbitmq.own_broker import run_own_broker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser, pytest.mark.timeout(900)]
@@ -47,7 +47,7 @@ def call(server):
     session = server.api(server.token())
 
     def call_api(method, path, body=None):
-        response = session.request(method, f"{server.url}/api/v1{path}", json=body, timeout=60)
+        response = session.request(method, f"{server.url}/api/v1{path}", json=body, timeout=scale_timeout(60))
         assert response.ok, response.text
         return response.json()
 
@@ -86,7 +86,7 @@ def test_trial_lists_a_new_operation_and_a_refusal_notifies_within_a_minute(rabb
 
     open_channel(rabbit, user).basic_publish("retries", "", b"")
     began, row = time.monotonic(), page.locator("#trial tr", has_text="Publish: exchange retries")
-    expect(row).to_contain_text("invoicer", timeout=120_000)
+    expect(row).to_contain_text("invoicer")
     seconds = {"listed": time.monotonic() - began}
     row.get_by_role("button", name="Allow").click()
     expect(page.locator("#trial")).to_contain_text("No refusals")

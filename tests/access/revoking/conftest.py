@@ -16,7 +16,7 @@ from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox, any_place, place
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import Page, signed_in
 
 __all__ = ["any_place", "place"]
@@ -40,7 +40,7 @@ class RunningClient:
 
     def stop(self) -> None:
         self._stop.set()
-        self._thread.join(10)
+        self._thread.join(scale_timeout(10))
 
     def _run(self) -> None:
         try:

@@ -18,6 +18,7 @@ from tests.accounts.test_every_url import ADDRESSES, OPEN
 from tests.shell.live.client import Socket
 from tests.shell.live.conftest import live_db
 from tests.support.builders import PASSWORD, make_broker, make_user
+from tests.support.waiting import scale_timeout
 
 __all__ = ["live_db"]
 SETUP_PAGES = {f"{BASE}/{name}" for name in ("required", "app", "passkey", "recovery-codes")}
@@ -70,7 +71,7 @@ def test_websocket_and_mcp_require_the_second_factor(half_signed_in: tuple[Clien
         scope = {"type": "http", "method": "POST", "path": "/mcp", "query_string": b"", "headers": headers}
         communicator = ApplicationCommunicator(application, scope)
         await communicator.send_input({"type": "http.request", "body": b"{}"})
-        return int((await communicator.receive_output(timeout=60))["status"])
+        return int((await communicator.receive_output(timeout=scale_timeout(60)))["status"])
 
     assert async_to_sync(get_close_code)() == NOT_SIGNED_IN
     for authorization in ("", BASIC, f"Bearer {PASSWORD}", f"Bearer {session}"):

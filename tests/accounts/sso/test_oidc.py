@@ -30,6 +30,7 @@ from dashboard.core.config.sso import load_sso_settings
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.sso.provider import Provider
 from tests.support.builders import PASSWORD, make_broker, make_user
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 from tests.support.warren.pages import Page, read_html, signed_in
 
@@ -56,9 +57,9 @@ def provider(running_provider, settings, db):
 def authorize(url: str, subject: str) -> str:
     """Log in at the provider, and return the callback URL."""
     with requests.Session() as browser:
-        url = f"{browser.get(url, timeout=30).url}?account={subject}"
+        url = f"{browser.get(url, timeout=scale_timeout(30)).url}?account={subject}"
         while not url.startswith("http://testserver"):
-            url = urljoin(url, browser.get(url, allow_redirects=False, timeout=30).headers["Location"])
+            url = urljoin(url, browser.get(url, allow_redirects=False, timeout=scale_timeout(30)).headers["Location"])
     return url
 
 

@@ -18,6 +18,7 @@ from dashboard.install.supervisor.processes import list_processes
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.test_every_url import ADDRESSES
 from tests.support.builders import PASSWORD, make_user
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
@@ -77,14 +78,14 @@ async def test_proxy_headers_cannot_authenticate_websocket_or_mcp_requests():
             pass
         assert (event["type"], event["code"]) == ("websocket.close", 4401)
         await socket.send_input({"type": "websocket.disconnect", "code": 4401})
-        await socket.wait(30)
+        await socket.wait(scale_timeout(30))
 
         mcp = ApplicationCommunicator(
             application, scope | {"type": "http", "method": "POST", "path": "/mcp", "headers": headers}
         )
         await mcp.send_input({"type": "http.request", "body": b"{}"})
-        assert (await mcp.receive_output(60))["status"] == 401
-        await mcp.wait(30)
+        assert (await mcp.receive_output(scale_timeout(60)))["status"] == 401
+        await mcp.wait(scale_timeout(30))
 
 
 def test_group_changes_are_applied_on_each_request():

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.alerts.receivers import Receiver, http_receiver
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -34,7 +34,7 @@ def test_backlog_alert_appears_on_the_open_page_and_notifies(
     rule = {"name": f"Backlog in {vhost}", "measure": "ready", "vhost": vhost, "above": 5, "notify": [vhost]}
     api = server.api(server.token())
     for path, body in (("channels", webhook), ("rules", rule)):
-        created = api.post(f"{server.url}/api/v1/alerts/{path}", json=body, timeout=60)
+        created = api.post(f"{server.url}/api/v1/alerts/{path}", json=body, timeout=scale_timeout(60))
         assert created.status_code == 201, created.text
 
     sign_in_page(page, server)
@@ -44,7 +44,7 @@ def test_backlog_alert_appears_on_the_open_page_and_notifies(
     expect(row).to_have_count(0)
     for _ in range(9):
         channel.basic_publish("", "orders", b"x")
-    expect(row).to_contain_text("orders", timeout=SLOW_MS)
+    expect(row).to_contain_text("orders")
     wait_until(lambda: receiver.requests, SLOW_MS / 1000, "the webhook is notified", lambda: server.log)
     sent = receiver.requests[0].json
     assert (sent["rule"], sent["status"]) == (rule["name"], "firing")

@@ -39,14 +39,14 @@ def test_threshold_reaches_a_new_channel_in_five_clicks(page, make_dashboard, an
         dialog.get_by_label("For at least").click()
         page.keyboard.press("Control+a")
         page.keyboard.type("0")
-        expect(dialog.locator(".plot-threshold__label")).to_have_text("5", timeout=60_000)
+        expect(dialog.locator(".plot-threshold__label")).to_have_text("5")
         expect(dialog.get_by_label("Also fire if the queue is gone")).to_be_checked()
         dialog.get_by_label("Webhook").click()
         dialog.get_by_label("URL", exact=True).click()
         with page.expect_request(re.compile("rules/past")):
             page.keyboard.insert_text(receiver.url)
         dialog.get_by_role("button", name="Save").click()
-        expect(page.locator("#results")).to_have_text(re.compile(r"Saved “[^”]+”\.\s*$"), timeout=60_000)
+        expect(page.locator("#results")).to_have_text(re.compile(r"Saved “[^”]+”\.\s*$"))
         assert (page.url, len(clicks)) == (queue_url, 5)
         assert not [url for url in urls if "hush" in url]
 

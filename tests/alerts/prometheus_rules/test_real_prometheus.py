@@ -12,7 +12,7 @@ from tests.alerts.prometheus_rules.test_conversion import expand
 from tests.brokers.polling.conftest import read, register, tick
 from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.rabbitmq.versions import VERSIONS, list_selected_versions
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 __all__ = ["read", "tick"]
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]
@@ -113,7 +113,7 @@ def test_converted_rules_fire_for_the_same_objects(node, channel, prometheus, ti
     wait_until(lambda: not list_unexpected(), 60, "Prometheus fires", lambda: str(list_unexpected()))
     tick(broker)
     read(broker)
-    file = prepare_import(requests.get(f"{prometheus.url}/api/v1/rules", timeout=30).content)
+    file = prepare_import(requests.get(f"{prometheus.url}/api/v1/rules", timeout=scale_timeout(30)).content)
     assert [item.reason for item in file.conversions] == [""] * len(FIRING + QUIET)
     import_rules(file.documents, "ada")
 

@@ -11,7 +11,7 @@ import pika
 import pytest
 
 from tests.alerts.prometheus_rules.test_conversion import expand
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 SCRAPE_S = 15
@@ -141,7 +141,9 @@ def test_converted_rules_fire_and_resolve_within_two_scrapes(own_broker, start_p
         return {(item["alertname"], item.get("queue", "")) for item in labels}
 
     def read_converted():
-        alerts = api.get(f"{warren.url}/api/v1/alerts", params={"page_size": 100}, timeout=60).json()["items"]
+        alerts = api.get(f"{warren.url}/api/v1/alerts", params={"page_size": 100}, timeout=scale_timeout(60)).json()[
+            "items"
+        ]
         firing = (alert for alert in alerts if alert["state"] in {"firing", "recovering"})
         return {(alert["rule"].split()[0], alert["name"] if alert["kind"] == "queue" else "") for alert in firing}
 

@@ -21,6 +21,7 @@ from tests.apps.builds import ROOT, install_libraries
 from tests.apps.permissions.catalog import APPLICATIONS
 from tests.support.installs.downloads import UnavailableError, install_once, run_installer, skip_unavailable
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 VHOST = "company"
 _PATIENCE_S = 150
@@ -77,7 +78,7 @@ class Deployment:
         return "\n".join(problems.values())
 
     def _wait(self, wanted: dict[str, Counter[str]]) -> dict[str, str]:
-        deadline = time.monotonic() + _PATIENCE_S
+        deadline = time.monotonic() + scale_timeout(_PATIENCE_S)
         while True:
             missing = {user: wanted.get(user, Counter()) - self._count_work(user) for user in APPLICATIONS}
             broken = {user for user, process in self._processes if process.poll() is not None}

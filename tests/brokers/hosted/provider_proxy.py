@@ -18,6 +18,7 @@ import requests
 from dashboard.demo.local_rabbitmq import LocalBroker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers.certificates import make_certificate, make_server_context
+from tests.support.waiting import scale_timeout
 
 
 @dataclass
@@ -57,10 +58,10 @@ def _serve(node: LocalBroker | TestBroker, tls: ssl.SSLContext, proxy: ProviderP
             is_scrape = self.path.startswith("/metrics")
             # The broker decides whether a scrape's credentials are valid.
             path = "/api/whoami" if is_scrape else self.path
-            response = requests.get(node.management + path, headers=headers, timeout=30)
+            response = requests.get(node.management + path, headers=headers, timeout=scale_timeout(30))
             if is_scrape and response.ok:
                 proxy.scraped.add(node.prometheus)
-                response = requests.get(node.prometheus.removesuffix("/metrics") + self.path, timeout=30)
+                response = requests.get(node.prometheus.removesuffix("/metrics") + self.path, timeout=scale_timeout(30))
             self.send_response(response.status_code)
             self.send_header("Content-Type", response.headers.get("Content-Type", "text/plain"))
             self.send_header("Content-Length", str(len(response.content)))

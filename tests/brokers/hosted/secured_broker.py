@@ -17,6 +17,7 @@ from dashboard.demo.local_rabbitmq import reserve_free_ports
 from tests.accounts.sso.provider import SECRET, Provider
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.waiting import scale_timeout
 
 MONITOR_SCOPE = "rabbitmq.tag:monitoring rabbitmq.read:*/*/*"
 FULL_SCOPE = f"{MONITOR_SCOPE} rabbitmq.tag:policymaker rabbitmq.write:*/*/* rabbitmq.configure:*/warren.*"
@@ -76,7 +77,7 @@ def secured_broker(folder: Path, version: str = "4.2") -> Iterator[SecuredBroker
     provider = Provider(folder)
     provider.start()
     try:
-        key = jwt.PyJWK(requests.get(f"{provider.url}/jwks", timeout=60).json()["keys"][0])
+        key = jwt.PyJWK(requests.get(f"{provider.url}/jwks", timeout=scale_timeout(60)).json()["keys"][0])
         (folder / "signing.pem").write_bytes(key.key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
         [port] = reserve_free_ports(1)
         config = f"""

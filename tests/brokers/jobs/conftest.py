@@ -9,6 +9,7 @@ import pytest
 from brokers.jobs import kinds, running_job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
+from tests.support.waiting import scale_timeout
 
 RunFunction = Callable[[RunningJob], None]
 
@@ -33,7 +34,7 @@ def make_worker(transactional_db: None) -> Iterator[Callable[..., Worker]]:
     yield make
     for worker in made:
         worker.request_shutdown()
-    assert all(worker.join(20) for worker in made)
+    assert all(worker.join(scale_timeout(20)) for worker in made)
 
 
 @pytest.fixture

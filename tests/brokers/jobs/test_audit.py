@@ -21,6 +21,7 @@ from dashboard.audit_log.queries import search as audit_queries
 from dashboard.audit_log.queries.search import Filter
 from tests.brokers.jobs.conftest import RunFunction
 from tests.support.builders import make_user
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -76,7 +77,7 @@ def test_entry_is_in_progress_until_the_job_ends(
 
     services.resume_job(job.pk)
     worker.start_waiting_jobs()
-    assert worker.join(20)
+    assert worker.join(scale_timeout(20))
     entry = AuditEntry.objects.get()
     assert (entry.outcome, entry.detail, entry.intent) == ("done", "3 messages were sent.", {"first": 3})
     assert entry.finished_at is not None
@@ -91,7 +92,7 @@ def test_audit_log_shows_why_a_job_failed(runs: Callable[[RunFunction], None], w
     runs(run)
     replay()
     worker.start_waiting_jobs()
-    assert worker.join(20)
+    assert worker.join(scale_timeout(20))
     entry = AuditEntry.objects.get()
     assert (entry.outcome, entry.detail) == ("failed", Job.objects.get().detail)
 

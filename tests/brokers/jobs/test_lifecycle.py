@@ -19,7 +19,7 @@ from brokers.jobs.services import BusyError, JobEndedError
 from brokers.jobs.signals import job_ended
 from brokers.jobs.worker import LEASE_MS, MOST_INTERRUPTIONS, Worker
 from tests.brokers.jobs.conftest import RunFunction
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Runs = Callable[[RunFunction], None]
@@ -69,7 +69,7 @@ def test_concurrent_workers_run_each_job_once(runs: Runs, make_worker: Callable[
     together = threading.Barrier(2)
 
     def look(worker: Worker) -> None:
-        together.wait(10)
+        together.wait(scale_timeout(10))
         worker.start_waiting_jobs()
         connections.close_all()
 
@@ -77,7 +77,7 @@ def test_concurrent_workers_run_each_job_once(runs: Runs, make_worker: Callable[
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(20)
+        thread.join(scale_timeout(20))
     for job in jobs:
         wait_for(job, JobState.DONE)
     assert sorted(ran) == [job.pk for job in jobs]
@@ -125,7 +125,7 @@ def test_running_job_is_canceled_between_steps(runs: Runs, worker: Worker) -> No
     asked = threading.Event()
 
     def run(running: RunningJob) -> None:
-        assert asked.wait(20)
+        assert asked.wait(scale_timeout(20))
         count_until_stopped(running)
 
     runs(run)
@@ -160,7 +160,7 @@ def test_worker_requeues_its_jobs_on_shutdown(runs: Runs, make_worker: Callable[
     first.start_waiting_jobs()
     wait_for(job, JobState.RUNNING)
     first.request_shutdown()
-    assert first.join(20)
+    assert first.join(scale_timeout(20))
     assert state(job) == JobState.QUEUED
     assert first.start_waiting_jobs() == 0
     assert second.start_waiting_jobs() == 1
@@ -204,7 +204,7 @@ def test_job_stops_when_another_worker_claims_it(runs: Runs, worker: Worker) -> 
     runs(run)
     job = services.create_job("test", title="Replay")
     worker.start_waiting_jobs()
-    assert worker.join(20)
+    assert worker.join(scale_timeout(20))
     assert stopped == [Reason.LOST]
     job.refresh_from_db()
     assert (job.state, job.claim) == (JobState.RUNNING, "other")
@@ -225,7 +225,7 @@ def test_job_fails_after_too_many_interruptions(runs: Runs, worker: Worker) -> N
 def test_lease_expires_when_a_step_takes_too_long(runs: Runs, worker: Worker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(worker_module, "LEASE_MS", 400)
     stuck = threading.Event()
-    kinds.register_job_kind("test", lambda running: stuck.wait(20) and None, longest_step_s=1)
+    kinds.register_job_kind("test", lambda running: stuck.wait(scale_timeout(20)) and None, longest_step_s=1)
     job = services.create_job("test", title="Stuck")
     worker.start_waiting_jobs()
     # Wait an extra second to rule out a late renewal on a busy machine.
@@ -271,7 +271,7 @@ def test_job_resumes_after_a_database_outage(runs: Runs, worker: Worker) -> None
     runs(run)
     job = services.create_job("test", title="Replay")
     worker.start_waiting_jobs()
-    assert worker.join(20)
+    assert worker.join(scale_timeout(20))
     assert state(job) == JobState.RUNNING
     Job.objects.update(claimed_until_ms=1)
     worker.start_waiting_jobs()

@@ -16,7 +16,7 @@ from brokers.jobs import services
 from brokers.jobs.models import Job, JobState
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(240), pytest.mark.django_db(transaction=True)]
 ROOT = Path(__file__).resolve().parents[3]
@@ -49,7 +49,7 @@ def workers(transactional_db: None, tmp_path: Path) -> Iterator[dict[int, subpro
         yield {process.pid: process for process in started[1:]}
         for process in started:
             process.kill()
-            process.wait(20)
+            process.wait(scale_timeout(20))
 
 
 def test_job_continues_in_another_worker_process(workers: dict[int, subprocess.Popen[bytes]], tmp_path: Path) -> None:
@@ -68,7 +68,7 @@ def test_job_continues_in_another_worker_process(workers: dict[int, subprocess.P
     steps = steps_after(0)
     [killed] = Job.objects.get().progress["pids"]
     os.kill(killed, signal.SIGKILL)
-    workers[killed].wait(20)
+    workers[killed].wait(scale_timeout(20))
     steps = max(steps, Job.objects.get().counts["steps"])
     steps = steps_after(steps)
     services.cancel_job(job.pk)

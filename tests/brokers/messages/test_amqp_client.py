@@ -13,13 +13,14 @@ from brokers.rabbitmq.amqp.properties import NONE, Properties, encode_properties
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.errors import NotFoundError, UnauthorizedError
 from tests.support.messages.peeks import build_amqp_address
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.gate
 
 
 def wait_for_confirms(connection, channel, publishes: int) -> None:
     """Wait until the given number of publishes are confirmed."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + scale_timeout(20)
     while (not channel.confirms or channel.confirms[-1].tag < publishes) and time.monotonic() < end:
         wait_for_io([connection], 0.2)
 
@@ -83,7 +84,7 @@ def test_deliveries_are_limited_by_prefetch(broker, vhost):
         wait_for_confirms(connection, channel, 50)
         channel.set_prefetch(20)
         consumer = channel.consume(b"q")
-        end = time.monotonic() + 10
+        end = time.monotonic() + scale_timeout(10)
         while len(channel.deliveries) < 20 and time.monotonic() < end:
             wait_for_io([connection], 0.2)
         channel.cancel_consumer(consumer)

@@ -22,6 +22,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, mes
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, find_message_origin, parse_deaths
 from tests.support.messages.peeks import build_amqp_address, string_field
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 # Every type, sorted by name: brokers sort headers, from 4.0 on always and before when a message dies.
 HEADERS: Table = (
@@ -77,7 +78,7 @@ def publish_and_receive(connection: Connection, queue: bytes, properties: bytes,
 
 
 def wait_for_message(channel: Channel, queue: bytes) -> Delivery:
-    end = time.monotonic() + 10
+    end = time.monotonic() + scale_timeout(10)
     while time.monotonic() < end:
         found = channel.get(queue)
         if found is not None:

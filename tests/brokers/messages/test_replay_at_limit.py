@@ -11,6 +11,7 @@ from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
@@ -36,7 +37,7 @@ def full_of_messages(broker, vhost, **arguments):
     made.channel.queue_declare("tried", durable=True, arguments=limited | to_dead)
     for body in MESSAGES:
         made.channel.basic_publish("", "tried", body)
-    end = time.monotonic() + 30
+    end = time.monotonic() + scale_timeout(30)
     while made.count("dead") < len(MESSAGES):
         assert time.monotonic() < end
         channel = made.connection.channel()
@@ -51,7 +52,7 @@ def full_of_messages(broker, vhost, **arguments):
 def collect_all_bodies(shop):
     """Return the bodies in the queue, its target and the archive, waiting for late requeues."""
     found = [read_body(one) for one in ArchivedMessage.objects.filter(place=Place.HERE)]
-    end = time.monotonic() + 20
+    end = time.monotonic() + scale_timeout(20)
     while True:
         found += [*shop.bodies("dead"), *shop.bodies("work")]
         if len(found) >= len(MESSAGES) or time.monotonic() > end:

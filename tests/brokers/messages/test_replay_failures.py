@@ -18,6 +18,7 @@ from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
 from tests.brokers.messages.test_replay import counts
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
@@ -65,12 +66,12 @@ def running(job):
     try:
         yield done
     finally:
-        thread.join(120)
+        thread.join(scale_timeout(120))
         assert not thread.is_alive()
 
 
 def wait_for_job(job, condition, seconds=60):
-    end = time.monotonic() + seconds
+    end = time.monotonic() + scale_timeout(seconds)
     while True:
         found = Job.objects.get(pk=job.pk)
         if condition(found):

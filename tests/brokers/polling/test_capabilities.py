@@ -32,7 +32,7 @@ from tests.brokers.polling.conftest import Poll
 from tests.support.builders import make_broker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.gate, pytest.mark.django_db, pytest.mark.timeout(420)]
@@ -170,7 +170,7 @@ def test_restart_between_polls_is_detected_from_uptime(own_broker: OwnBroker, ti
     cache_capabilities(row, known, state.capabilities_ms - 180_000)
     own_broker.stop()
     own_broker.start()
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     # The node list lags by a few seconds and may still show the old uptime.
     while not known.doubted and time.monotonic() < end:
         assert tick(row) is PollOutcome.STORED

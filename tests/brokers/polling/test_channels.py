@@ -18,6 +18,7 @@ from brokers.registry.slots import ObjectName
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot, register
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.traffic.wire import RawAmqpClient
+from tests.support.waiting import scale_timeout
 
 FIGURES = {"prefetch", "capacity", "message_bytes", "memory", "unconfirmed"}
 
@@ -104,7 +105,7 @@ def test_real_broker_reports_prefetch_and_missing_confirms(
         wire.open(number)
         wire.call_method(number, spec.Basic.Qos(0, limit), spec.Basic.QosOk)
         wire.call_method(number, spec.Basic.Consume(0, "held", f"c{number}"), spec.Basic.ConsumeOk)
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     bare: list[channels.Publisher] = []
     held: int | None = None
     # Channel and consumer statistics are each emitted every five seconds, independently.
@@ -118,7 +119,7 @@ def test_real_broker_reports_prefetch_and_missing_confirms(
     assert bare[0].channel.startswith(bare[0].connection)
     assert held == 11
     told: dict[str, float] = {}
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     # Not every poll fetches all these metrics, and the queue emits its statistics independently too.
     while time.monotonic() < end and not (told.keys() >= FIGURES and told["message_bytes"] == 5):
         tick(row)

@@ -28,7 +28,7 @@ from dashboard.shell.live.snapshot_watcher import DatabaseState, find_changed_br
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, register
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers.prometheus_proxy import PrometheusProxy, run_prometheus_proxy
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.gate]
 
@@ -60,7 +60,7 @@ class Shop:
             polling = pool.submit(self.poll, self.row)
             pool.submit(lambda: connection.close())  # noqa: PLW0108 - the thread's own connection
             try:
-                assert has_depths.wait(20)
+                assert has_depths.wait(scale_timeout(20))
                 yield
             finally:
                 self.proxy.released.set()

@@ -34,6 +34,7 @@ from tests.support.simulated.misbehaving import (
     respond_with,
     route_by_path,
 )
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
@@ -108,7 +109,7 @@ def test_misbehaving_brokers_do_not_delay_healthy_ones(any_broker: TestBroker, w
             for number in range(9)
         ]
         # Run sequentially, five rounds of the unresponsive brokers alone would take 105 s.
-        end = time.monotonic() + 100
+        end = time.monotonic() + scale_timeout(100)
         said: dict[str, set[str]] = {name: set() for name in bad}
         while (
             PollState.objects.filter(broker__name__in=bad, failures__gte=2).count() < len(bad)
@@ -144,7 +145,7 @@ def test_concurrent_definition_reads_are_limited(worker: Worker, monkeypatch: py
         rows = [
             make_due_now(make_broker(f"slow-{number}", management_url=there.url, cadence_s=1)) for number in range(7)
         ]
-        end = time.monotonic() + 60
+        end = time.monotonic() + scale_timeout(60)
 
         def count_fewest_polls() -> int:
             return min(Snapshot.objects.filter(broker_id=row.id).count() for row in rows)

@@ -18,6 +18,7 @@ from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.traffic.counter_totals import CounterTotals, find_count_mismatches
 from tests.support.traffic.known_load import KnownLoad, Sums, run_load_in_background
+from tests.support.waiting import scale_timeout
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]
@@ -145,7 +146,7 @@ def test_collected_totals_survive_a_broker_crash(own_broker: OwnBroker, tick: Po
 
 def poll_until_broker_is_back(row: Broker, tick: Poll, queues: tuple[str, ...]) -> None:
     """Poll until the broker is back with all its queues. A quorum queue takes a while to elect a leader."""
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     while tick(row) is not poll.PollOutcome.STORED or len(load_latest_snapshot(row).table(Kind.QUEUE).slots) < len(
         queues
     ):

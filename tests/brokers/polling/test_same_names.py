@@ -33,7 +33,7 @@ from tests.support.rabbitmq.node import read_node
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.servers.port_forward import port_forward
 from tests.support.simulated.cluster import SimulatedCluster, simulated_cluster
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 NODE = "rabbit@localhost"
@@ -161,7 +161,9 @@ def test_real_brokers_with_the_same_names_are_never_mixed(broker, tmp_path, tick
     with run_twins(tmp_path, broker.version) as (node, ours, twin):
         twin.api("PUT", "queues/%2F/foreign", {"durable": True})
         scrape = f"{twin.prometheus}/detailed?family=queue_coarse_metrics"
-        wait_until(lambda: "foreign" in requests.get(scrape, timeout=30).text, 60, "the queue has metrics")
+        wait_until(
+            lambda: "foreign" in requests.get(scrape, timeout=scale_timeout(30)).text, 60, "the queue has metrics"
+        )
         for tag in ("monitoring", "policymaker"):
             user = replace(ours, username=tag)
             right, wrong = register(user, tag, (ours.prometheus,)), register(user, f"{tag}-2", (twin.prometheus,))

@@ -26,6 +26,7 @@ from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_directory, load_latest_snapshot, register
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.waiting import scale_timeout
 
 # Some tests start their own nodes.
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(420)]
@@ -66,7 +67,7 @@ def _no_connection_left() -> Any:
 
 
 def _wait_for_message(channel: Any, queue: str) -> Any:
-    end = time.monotonic() + 30
+    end = time.monotonic() + scale_timeout(30)
     while True:
         found = channel.basic_get(queue)
         if found[0] is not None:
@@ -76,7 +77,7 @@ def _wait_for_message(channel: Any, queue: str) -> Any:
 
 def poll_until(row: Broker, tick: Poll, good: Callable[[Snapshot], bool]) -> Snapshot:
     """Poll until a snapshot satisfies `good` or 60 s pass, and return the last snapshot."""
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     while True:
         assert tick(row) == poll.PollOutcome.STORED, PollState.objects.get(broker=row).error_detail
         snapshot = load_latest_snapshot(row)
@@ -106,7 +107,7 @@ def test_queue_and_vhost_totals_match_the_broker(broker: TestBroker, vhost: str,
     snapshot = poll_until(row, tick, lambda frame: get_queue_metrics(row, frame, vhost) == left)
     assert get_queue_metrics(row, snapshot, vhost) == left
     assert get_vhost_metrics(row, snapshot, vhost, "queues", "ready", "unacked", "consumers") == [3, 6, 2, 0]
-    end = time.monotonic() + 20
+    end = time.monotonic() + scale_timeout(20)
     told: Figures = {}
     while told != left and time.monotonic() < end:
         told = {

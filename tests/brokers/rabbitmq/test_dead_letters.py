@@ -22,6 +22,7 @@ from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 def exchange(name: str, kind: str = "direct") -> Exchange:
@@ -297,7 +298,7 @@ def test_detected_routes_match_a_real_broker(broker: TestBroker, vhost: str, amq
         method, _, _ = _wait_for_message(channel, name)
         channel.basic_reject(method.delivery_tag, requeue=False)
     really: dict[str, set[str]] = {}
-    end = time.monotonic() + 10
+    end = time.monotonic() + scale_timeout(10)
     expected_messages = {"orders", "parcels", "default", "eu", "fan", "slow"}
     while {one for several in really.values() for one in several} != expected_messages and time.monotonic() < end:
         for name in declared:
@@ -322,7 +323,7 @@ def test_detected_routes_match_a_real_broker(broker: TestBroker, vhost: str, amq
 
 
 def _wait_for_message(channel: Any, queue: str) -> Any:
-    end = time.monotonic() + 10
+    end = time.monotonic() + scale_timeout(10)
     while True:
         found_there = channel.basic_get(queue)
         if found_there[0] is not None:

@@ -18,6 +18,7 @@ from brokers.rabbitmq.prometheus.exposition import ExpositionError, TruncatedExp
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.gate
 
@@ -207,7 +208,7 @@ def test_real_responses_match_the_reference_parser(broker: TestBroker, vhost: st
         channel.queue_declare(name, durable=False, exclusive=False)
         for _ in range(number):
             channel.basic_publish("", name, b"x")
-    whole = requests.get(broker.prometheus + path, timeout=20).content
+    whole = requests.get(broker.prometheus + path, timeout=scale_timeout(20)).content
     # Other tests' vhosts may have names that 3.10 writes in an unparsable form.
     lines = [line for line in whole.splitlines(keepends=True) if b'vhost="' not in line or vhost.encode() in line]
     body = b"".join(lines)

@@ -28,6 +28,7 @@ from brokers.rabbitmq.management.client import Management
 from tests.support.cases import all_cases
 from tests.support.simulated import misbehaving as server
 from tests.support.simulated.misbehaving import Behaviour, misbehaving_server, route_by_path
+from tests.support.waiting import scale_timeout
 
 PASSWORD = "kept-to-itself-77"
 PATIENT = Limits(connect=10, read=10, total=20, max_bytes=1 << 20)
@@ -235,7 +236,7 @@ def test_dns_lookup_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     def resolver(host: str, *arguments: object, **options: object) -> object:
         if options.get("flags"):
             return asked(host, *arguments, **options)
-        released.wait(30)
+        released.wait(scale_timeout(30))
         return []
 
     monkeypatch.setattr(socket, "getaddrinfo", resolver)

@@ -18,6 +18,7 @@ from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Queue
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.gate
 
@@ -70,7 +71,7 @@ def test_every_response_is_decoded(
     assert {"amqp", "http", "http/prometheus"} <= {one.protocol for one in overview.listeners or ()}
     assert overview.totals.queues is not None
     # A broker that has just started reports no node metrics until its first statistics interval.
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     while (node := next(one for one in management.list_nodes() if one.name == overview.node)).mem_used is None:
         assert time.monotonic() < end, node
         time.sleep(0.5)
@@ -117,7 +118,7 @@ def test_queue_response_includes_consumers_with_their_prefetch(
     channel.basic_qos(prefetch_count=7)
     channel.basic_consume("q", lambda *_: None, consumer_tag="tag")
     # The broker reports a consumer's statistics shortly after it starts consuming.
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     while not (found := management.fetch_queue(vhost, "q").consumer_details) or not found[0].channel.user:
         assert time.monotonic() < end, found
         amqp.process_data_events(0.1)
@@ -239,7 +240,7 @@ def test_exchange_with_undefined_auto_delete_is_decoded(own_broker: OwnBroker) -
         auth=(broker.username, broker.password),
         data=json.dumps(definitions),
         headers={"Content-Type": "application/json"},
-        timeout=20,
+        timeout=scale_timeout(20),
     )
     assert done.status_code < 300
     (found,) = [one for one in management.list_exchanges(vhost) if one.name == "imported"]

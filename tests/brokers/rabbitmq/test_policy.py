@@ -20,6 +20,7 @@ from brokers.rabbitmq.policies.policy import (
 )
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 def policy(name: str = "p", pattern: str = ".*", priority: int = 0, apply_to: str = "queues", **keys: Any) -> Policy:
@@ -250,7 +251,7 @@ def test_effective_policy_matches_real_brokers(broker: TestBroker, vhost: str) -
 
     expected = {name: ours(name) for name in names}
     told: dict[str, Any] = {}
-    end = time.monotonic() + 60
+    end = time.monotonic() + scale_timeout(60)
     # The broker reports the definition only with the queue's statistics, every five seconds.
     while told != expected and time.monotonic() < end:
         told = {name: broker.api("GET", f"queues/{vhost}/{name}").get("effective_policy_definition") for name in names}

@@ -94,7 +94,7 @@ def test_shared_dashboard_shows_a_limited_member_only_their_vhost(
     tenant.get_by_role("link", name="Full screen").click()
     expect(tenant).to_have_url(re.compile("fullscreen=1"))
     fill_queue(any_broker, vhost, "wall.new", 1)
-    expect(tenant.get_by_role("region", name="Pattern chart")).to_contain_text("wall.new", timeout=120_000)
+    expect(tenant.get_by_role("region", name="Pattern chart")).to_contain_text("wall.new")
     expect(tenant.locator(".side")).to_be_hidden()
     assert find_axe_violations(tenant) == []
 

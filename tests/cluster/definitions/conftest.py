@@ -23,6 +23,7 @@ from tests.shell.api.conftest import Api, make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import Page, read_html, signed_in
 
 PASSWORD = "app-Passw0rd-1"
@@ -82,7 +83,7 @@ def hash_password(password: str, algorithm: str = "sha256") -> str:
 
 
 def can_sign_in(rabbit: TestBroker, user: str, password: str = PASSWORD) -> bool:
-    return requests.get(f"{rabbit.management}/api/whoami", auth=(user, password), timeout=30).ok
+    return requests.get(f"{rabbit.management}/api/whoami", auth=(user, password), timeout=scale_timeout(30)).ok
 
 
 def whole_broker_file(rabbit: TestBroker, prefix: str) -> dict[str, Any]:
@@ -171,7 +172,7 @@ def post(api: Api, broker: Broker, verb: str, document: Any, status: int = 200, 
 def run_jobs() -> None:
     worker = Worker()
     worker.start_waiting_jobs()
-    assert worker.join(120)
+    assert worker.join(scale_timeout(120))
 
 
 def queue_names(rabbit: TestBroker, vhost: str) -> list[str]:

@@ -9,8 +9,6 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
-# Polls are less frequent on a busy machine.
-SLOW_MS = 150_000
 
 
 def test_collector_page_works_on_a_phone(page: Page, shop_dashboard: DashboardServer) -> None:
@@ -18,10 +16,10 @@ def test_collector_page_works_on_a_phone(page: Page, shop_dashboard: DashboardSe
     page.set_viewport_size({"width": 360, "height": 740})
     page.goto(f"{shop_dashboard.url}/settings/brokers")
     cost = page.locator("[data-live$='.poll.cost']:visible")
-    expect(cost).to_contain_text("of a broker CPU", timeout=SLOW_MS)
+    expect(cost).to_contain_text("of a broker CPU")
     page.locator("summary", has_text="Requests in the last poll").click()
     call = page.locator("code.q", has_text="/metrics/detailed").first
-    expect(call).to_be_visible(timeout=SLOW_MS)
+    expect(call).to_be_visible()
     box = call.bounding_box()
     assert box is not None
     assert box["height"] < 60

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import Page, expect
 
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -16,7 +17,7 @@ def test_retention_preview_updates_while_typing(page: Page, dashboard_server: Da
     made = session.post(
         f"{dashboard_server.url}/api/v1/brokers",
         json={"name": "kept", "management_url": "http://127.0.0.1:9", "username": "watch", "password": "x"},
-        timeout=20,
+        timeout=scale_timeout(20),
     ).json()
     try:
         sign_in_page(page, dashboard_server)
@@ -30,7 +31,9 @@ def test_retention_preview_updates_while_typing(page: Page, dashboard_server: Da
         page.fill("#f-hour_d", "500")
         page.locator("#plan").get_by_role("button", name="Save").click()
         expect(page.locator("#f-hour_d")).to_have_value("500")
-        told = session.get(f"{dashboard_server.url}/api/v1/brokers/{made['id']}/retention", timeout=20).json()
+        told = session.get(
+            f"{dashboard_server.url}/api/v1/brokers/{made['id']}/retention", timeout=scale_timeout(20)
+        ).json()
         assert told["hour_d"] == 500
     finally:
-        session.delete(f"{dashboard_server.url}/api/v1/brokers/{made['id']}?name=kept", timeout=20)
+        session.delete(f"{dashboard_server.url}/api/v1/brokers/{made['id']}?name=kept", timeout=scale_timeout(20))

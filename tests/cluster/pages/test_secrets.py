@@ -12,6 +12,7 @@ import requests
 
 from tests.support.servers.certificates import make_certificate
 from tests.support.simulated import misbehaving
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 PASSWORD = "s3cret-password-6a1f"
@@ -36,14 +37,16 @@ class Browser:
         self.answers: list[str] = []
 
     def get(self, path: str) -> requests.Response:
-        return self._keep(self.session.get(self.server.url + path, timeout=30))
+        return self._keep(self.session.get(self.server.url + path, timeout=scale_timeout(30)))
 
     def post(self, path: str, **data: str) -> requests.Response:
         self.get("/settings/brokers/add")
         token = re.findall(r'name="csrfmiddlewaretoken" value="([^"]+)"', self.answers[-1])[0]
         headers = {"Referer": self.server.url + path}
         body = {**data, "csrfmiddlewaretoken": token}
-        return self._keep(self.session.post(self.server.url + path, data=body, headers=headers, timeout=60))
+        return self._keep(
+            self.session.post(self.server.url + path, data=body, headers=headers, timeout=scale_timeout(60))
+        )
 
     def _keep(self, answer: requests.Response) -> requests.Response:
         for one in (*answer.history, answer):
@@ -98,7 +101,7 @@ def test_credentials_never_reach_responses_logs_or_files(
         assert browser.post(own, **{**kept, "management_url": "http://127.0.0.1:1"}).status_code == 422
         assert browser.post(own, **{**form, "cadence_s": "no", "password": TYPED}).status_code == 422
         assert browser.post(f"{own}/nowhere", **form).status_code == 404
-        end = time.monotonic() + 150
+        end = time.monotonic() + scale_timeout(150)
         while "returned HTTP" not in browser.get(f"/brokers/{number[1]}").text:
             assert time.monotonic() < end, browser.answers[-1][-3000:]
             time.sleep(0.5)
@@ -113,7 +116,7 @@ def test_credentials_never_reach_responses_logs_or_files(
             browser.get(path)
         api = dashboard_server.api(dashboard_server.token())
         for path in ("brokers", f"brokers/{number[1]}", "openapi.json"):
-            browser.answers.append(api.get(f"{dashboard_server.url}/api/v1/{path}", timeout=30).text)
+            browser.answers.append(api.get(f"{dashboard_server.url}/api/v1/{path}", timeout=scale_timeout(30)).text)
         assert any(secret in request.head for secret in secrets_of for request in broker.requests)
     for secret in secrets_of:
         assert not [answer[:300] for answer in browser.answers if secret in answer], secret

@@ -23,7 +23,7 @@ def fill(page: Page, server: DashboardServer, broker: TestBroker, password: str)
 
 
 def steps(page: Page) -> list[str]:
-    expect(page.locator("#steps .note").first).to_be_visible(timeout=40_000)
+    expect(page.locator("#steps .note").first).to_be_visible()
     return [name.removesuffix(":") for name in page.locator("#steps .note b").all_inner_texts()]
 
 
@@ -37,7 +37,7 @@ def test_connection_can_be_tested_before_saving(
     assert "does not accept the credentials" in page.inner_text("#steps")
     page.fill("#f-password", any_broker.password)
     page.click("text=Test connection")
-    expect(page.locator("#steps")).to_contain_text("Responding at", timeout=40_000)
+    expect(page.locator("#steps")).to_contain_text("Responding at")
     assert steps(page)[: len(STEPS)] == STEPS
     # Only part of the page was replaced, so the input is still there.
     assert page.input_value("#f-password") == any_broker.password
@@ -51,14 +51,14 @@ def test_wrong_password_shows_a_field_error(
     fill(page, dashboard_server, any_broker, "wrong")
     page.fill("#f-name", "sign-in")
     page.click("button:text-is('Add broker')")
-    expect(page.locator("#f-password-e")).to_contain_text("does not accept the credentials", timeout=40_000)
+    expect(page.locator("#f-password-e")).to_contain_text("does not accept the credentials")
     expect(page.locator("#f-password")).to_be_focused()
     # The input is kept, and the error disappears as soon as the field is edited.
     assert page.input_value("#f-password") == "wrong"
     page.fill("#f-password", any_broker.password)
     expect(page.locator("#f-password-e")).to_have_count(0)
     page.click("button:text-is('Add broker')")
-    page.wait_for_url("**/brokers/*", timeout=40_000)
+    page.wait_for_url("**/brokers/*")
     expect(page.locator("#main")).to_contain_text("sign-in was added")
 
 

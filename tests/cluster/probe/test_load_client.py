@@ -19,7 +19,7 @@ from brokers.cluster.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Start = Callable[..., Connection]
@@ -47,7 +47,7 @@ def start(any_broker: TestBroker, vhost: str) -> Iterator[Start]:
     yield start_client
     for pipe, thread in started:
         pipe.close()
-        thread.join(60)
+        thread.join(scale_timeout(60))
 
 
 def count_until(pipe: Connection, enough: Callable[[ClientCounters], object]) -> tuple[ClientCounters, int]:

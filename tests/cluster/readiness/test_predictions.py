@@ -19,6 +19,7 @@ from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import run_own_broker
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 VHOST = "legacy"
@@ -108,11 +109,11 @@ def accepts_client(broker: TestBroker, vhost: str, name: str) -> bool:
 
 def accepts_import(broker: TestBroker, vhost: str, **definitions: list[Any]) -> bool:
     url, auth = f"{broker.management}/api/definitions/{vhost}", (broker.username, broker.password)
-    return requests.post(url, json=definitions, auth=auth, timeout=60).ok
+    return requests.post(url, json=definitions, auth=auth, timeout=scale_timeout(60)).ok
 
 
 def wait_for(read: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + scale_timeout(120)
     while not (value := read()):
         assert time.monotonic() < deadline, "The broker's statistics did not appear."
         time.sleep(0.2)

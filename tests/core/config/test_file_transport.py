@@ -13,6 +13,7 @@ from kombu.exceptions import ChannelError
 from kombu.simple import SimpleQueue
 
 from dashboard.core.config.file_transport import Transport
+from tests.support.waiting import scale_timeout
 
 
 @pytest.fixture
@@ -47,7 +48,7 @@ def queue(connection: Connection) -> Iterator[SimpleQueue]:
 def test_messages_are_delivered_in_order(queue: SimpleQueue, folder: Path) -> None:
     for number in range(20):
         queue.put({"number": number})
-    assert [queue.get(timeout=5).payload["number"] for _ in range(20)] == list(range(20))
+    assert [queue.get(timeout=scale_timeout(5)).payload["number"] for _ in range(20)] == list(range(20))
     assert list(folder.iterdir()) == []
     with pytest.raises(queue.Empty):
         queue.get(block=False)
@@ -57,7 +58,7 @@ def test_two_queues_do_not_share_messages(queue: SimpleQueue, connection: Connec
     other = connection.SimpleQueue(f"q{secrets.token_hex(4)}", no_ack=True)
     queue.put({"to": "the first"})
     other.put({"to": "the second"})
-    assert [one.get(timeout=5).payload["to"] for one in (other, queue)] == ["the second", "the first"]
+    assert [one.get(timeout=scale_timeout(5)).payload["to"] for one in (other, queue)] == ["the second", "the first"]
     for one in (queue, other):
         with pytest.raises(one.Empty):
             one.get(block=False)
@@ -68,7 +69,7 @@ def test_two_queues_do_not_share_messages(queue: SimpleQueue, connection: Connec
 def test_corrupt_message_is_skipped(content: str, queue: SimpleQueue, folder: Path) -> None:
     (folder / f"000_broken.{queue.queue.name}.msg").write_text(content)
     queue.put({"number": 1})
-    assert queue.get(timeout=5).payload == {"number": 1}
+    assert queue.get(timeout=scale_timeout(5)).payload == {"number": 1}
 
 
 def test_partially_written_message_is_not_delivered(queue: SimpleQueue, folder: Path) -> None:

@@ -20,7 +20,7 @@ from brokers.polling.state import Condition
 from tests.support.installs.downloads import skip_unavailable
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers.postgres import Postgres
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 from tests.support.warren.stored_data import list_snapshot_times, wait_for_condition
 
@@ -86,26 +86,28 @@ def test_polling_pauses_while_the_disk_is_full(
     pids = server.child_pids()
 
     def read_overview() -> str:
-        return session.get(f"{server.url}/", timeout=20).text
+        return session.get(f"{server.url}/", timeout=scale_timeout(20)).text
 
     # Nearly full: polling stops before the last space is used, and every page says why.
     filler = fill(small_disk, 30)
     wait_until(lambda: "Warren’s disk is full" in read_overview(), 60, "Overview shows the full disk", tail_log)
     wait_until(lambda: "Data disk is full" in read_overview(), 90, "the system problem opens", tail_log)
     stopped = list_snapshot_times(data_dir, "watched")
-    collector = session.get(f"{server.url}/settings/brokers", timeout=20).text
+    collector = session.get(f"{server.url}/settings/brokers", timeout=scale_timeout(20)).text
     assert "Disk full" in collector
     assert f"the disk for {data_dir} is nearly full" in collector
-    checks = {one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=10).json()["checks"]}
+    checks = {
+        one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=scale_timeout(10)).json()["checks"]
+    }
     assert not checks["storage"]["ok"]
     assert "Polling has stopped" in server.log
-    assert sign_in(server).get(f"{server.url}/", timeout=20).status_code == 200  # signing in still works
+    assert sign_in(server).get(f"{server.url}/", timeout=scale_timeout(20)).status_code == 200  # signing in still works
 
     # Full to the last byte, by somebody else: pages still show what is stored.
     fill(small_disk, 0)
     end = time.monotonic() + 8
     while time.monotonic() < end:
-        assert session.get(f"{server.url}/", timeout=20).status_code == 200
+        assert session.get(f"{server.url}/", timeout=scale_timeout(20)).status_code == 200
         time.sleep(0.5)
     assert list_snapshot_times(data_dir, "watched") == stopped
 
@@ -142,7 +144,7 @@ def test_full_disk_stores_no_partial_poll(
     filler = fill(small_disk, 0)
     stored = list_snapshot_times(data_dir, "watched")
     wait_until(
-        lambda: "Warren’s disk is full" in session.get(f"{server.url}/", timeout=20).text,
+        lambda: "Warren’s disk is full" in session.get(f"{server.url}/", timeout=scale_timeout(20)).text,
         60,
         "Overview shows the full disk",
         tail_log,
@@ -178,11 +180,14 @@ def test_full_postgresql_disk_is_detected(
         session = sign_in(server)
 
         def is_collector_running() -> bool:
-            checks = {one["name"]: one for one in requests.get(f"{server.url}/readyz", timeout=10).json()["checks"]}
+            checks = {
+                one["name"]: one
+                for one in requests.get(f"{server.url}/readyz", timeout=scale_timeout(10)).json()["checks"]
+            }
             return checks["collector"]["sentence"] == "Collector: running."
 
         def fetch_overview() -> str:
-            return session.get(f"{server.url}/", timeout=20).text
+            return session.get(f"{server.url}/", timeout=scale_timeout(20)).text
 
         wait_until(is_collector_running, 60, "it polls", tail_log)
         filler = fill(small_disk, 0)

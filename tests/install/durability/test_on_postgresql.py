@@ -14,7 +14,7 @@ import requests
 
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.servers.postgres import Postgres
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 
 _ROOT = Path(__file__).resolve().parents[3]
@@ -65,11 +65,11 @@ def test_warren_collects_and_serves_pages_on_postgresql(
     api = server.api(server.token())
 
     def count_points() -> int:
-        broker_id = api.get(f"{server.url}/api/v1/brokers", timeout=10).json()["items"][0]["id"]
+        broker_id = api.get(f"{server.url}/api/v1/brokers", timeout=scale_timeout(10)).json()["items"][0]["id"]
         answer = api.get(
             f"{server.url}/api/v1/brokers/{broker_id}/series",
             params={"kind": "broker", "metrics": "ready", "from": time.time() - 600},
-            timeout=10,
+            timeout=scale_timeout(10),
         )
         assert answer.ok, answer.text
         values = next(iter(answer.json()["values"].values()))
@@ -80,12 +80,12 @@ def test_warren_collects_and_serves_pages_on_postgresql(
     wait_until(lambda: count_points() > before, 60, "history grows", lambda: server.log)
 
     def is_ready() -> bool:
-        answer = requests.get(f"{server.url}/readyz", timeout=10)
+        answer = requests.get(f"{server.url}/readyz", timeout=scale_timeout(10))
         assert answer.status_code == 200
         return all(check["ok"] for check in answer.json()["checks"])
 
     wait_until(is_ready, 60, "all is ready", lambda: server.log)
-    page = sign_in(server).get(f"{server.url}/", timeout=20)
+    page = sign_in(server).get(f"{server.url}/", timeout=scale_timeout(20))
     assert page.status_code == 200
     assert "watched" in page.text
     # A dropped connection loses at most the poll in progress.
@@ -99,7 +99,7 @@ def test_warren_collects_and_serves_pages_on_postgresql(
 
 def count_points_with_retry(points: Callable[[], int]) -> int:
     """Call `points`, retrying the errors that dropped database connections cause."""
-    end = time.monotonic() + 20
+    end = time.monotonic() + scale_timeout(20)
     while True:
         try:
             return points()

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from dashboard.demo.local_rabbitmq import reserve_free_ports
 from tests.support.installs import conda
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 PACKAGES = ("kubernetes-helm=4.2", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")
 
@@ -38,7 +38,7 @@ class Tools:
     def run(self, *command: str, stdin: object = None, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run a command with `stdin` as JSON."""
         process = self.start(*command)
-        output, errors = process.communicate(None if stdin is None else json.dumps(stdin), timeout=120)
+        output, errors = process.communicate(None if stdin is None else json.dumps(stdin), timeout=scale_timeout(120))
         assert process.returncode == 0 or not check, errors
         return subprocess.CompletedProcess(command, process.returncode, output, errors)
 

@@ -9,7 +9,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.polling.state import Condition
 from tests.support.rabbitmq.own_broker import OwnBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 from tests.support.warren.stored_data import list_snapshot_times, read_broker_state, read_poll_facts, wait_for_condition
 
@@ -56,7 +56,7 @@ def test_broker_outage_and_recovery_are_detected(
     assert state.remedy
 
     session = sign_in(server)
-    page = session.get(f"{server.url}/", timeout=20)
+    page = session.get(f"{server.url}/", timeout=scale_timeout(20))
     assert page.status_code == 200
     assert "nreachable" in page.text
     assert "refuse" in page.text

@@ -13,7 +13,7 @@ import requests
 from brokers.core.clock import now_ms
 from brokers.polling.state import Condition
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 from tests.support.warren.stored_data import list_snapshot_times, read_poll_facts, wait_for_condition
 
@@ -62,10 +62,10 @@ def test_killed_web_process_is_restarted(server: DashboardServer) -> None:
 
     def answers() -> bool:
         try:
-            return session.get(f"{server.url}/", timeout=10).status_code == 200
+            return session.get(f"{server.url}/", timeout=scale_timeout(10)).status_code == 200
         except requests.RequestException:
             return False
 
     wait_until(lambda: server.child_pids()["web"] != first, 30, "another web process", lambda: server.log[-4000:])
     wait_until(answers, 60, "the page again, still signed in", lambda: server.log[-4000:])
-    assert "Sign in" not in session.get(f"{server.url}/", timeout=10).text.split("<h1", 1)[-1][:200]
+    assert "Sign in" not in session.get(f"{server.url}/", timeout=scale_timeout(10)).text.split("<h1", 1)[-1][:200]

@@ -16,6 +16,7 @@ from django.db.backends.signals import connection_created
 from dashboard.asgi import application
 from dashboard.core.config.sqlite3.base import MAX_IDLE, DatabaseWrapper
 from tests.support.builders import make_user
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -46,8 +47,8 @@ async def get(path: str) -> int:
     }
     asked = ApplicationCommunicator(application, scope)
     await asked.send_input({"type": "http.request", "body": b"", "more_body": False})
-    status = (await asked.receive_output(timeout=20))["status"]
-    await asked.wait(timeout=20)
+    status = (await asked.receive_output(timeout=scale_timeout(20)))["status"]
+    await asked.wait(timeout=scale_timeout(20))
     return int(status)
 
 

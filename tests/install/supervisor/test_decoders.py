@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+from tests.support.waiting import scale_timeout
+
 # Without prepared decoders, this script crashes within seconds.
 _RACE = """
 import sys, threading, msgspec
@@ -26,5 +28,7 @@ for _ in range(60):
 
 
 def test_concurrent_decoding_does_not_crash() -> None:
-    ended = subprocess.run([sys.executable, "-c", _RACE], capture_output=True, text=True, timeout=240, check=False)
+    ended = subprocess.run(
+        [sys.executable, "-c", _RACE], capture_output=True, text=True, timeout=scale_timeout(240), check=False
+    )
     assert (ended.returncode, ended.stderr) == (0, "")

@@ -13,7 +13,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.polling.state import Condition
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 from tests.support.warren.stored_data import list_snapshot_times, read_broker_state, wait_for_condition
 
@@ -41,7 +41,7 @@ def test_server_survives_a_full_disk(make_dashboard: Callable[..., DashboardServ
             return found is not None and found.condition is Condition.LATE
 
         wait_until(late, 60, "the broker is late", log)
-        assert session.get(f"{server.url}/", timeout=20).status_code == 200
+        assert session.get(f"{server.url}/", timeout=scale_timeout(20)).status_code == 200
     finally:
         for pid, before in limits.items():
             resource.prlimit(pid, resource.RLIMIT_FSIZE, before)

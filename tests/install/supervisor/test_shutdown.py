@@ -9,7 +9,7 @@ import pytest
 
 from brokers.polling.state import Condition
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
 from tests.support.warren.processes import is_process_alive, list_process_tree
 from tests.support.warren.stored_data import wait_for_condition
@@ -37,7 +37,7 @@ def test_killing_the_supervisor_stops_every_process(
     everybody = list_process_tree(server.process.pid)
     assert len(everybody) >= 4
     server.process.kill()
-    server.process.wait(15)
+    server.process.wait(scale_timeout(15))
     wait_until(
         lambda: not any(map(is_process_alive, everybody)), 30, "every process is gone", lambda: server.log[-4000:]
     )

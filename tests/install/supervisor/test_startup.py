@@ -14,7 +14,7 @@ import pytest
 
 from brokers.polling.state import Condition
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer, sign_in, start_dashboard
 from tests.support.warren.stored_data import read_poll_facts, wait_for_condition
 
@@ -34,7 +34,7 @@ def run_failing_start(data_dir: Path, **environment: str) -> str:
     """Return the output of a failing `up`. Raises AssertionError if it starts."""
     server = start_dashboard(data_dir, environment=environment, wait=False)
     try:
-        assert server.process.wait(120) == 1
+        assert server.process.wait(scale_timeout(120)) == 1
     except subprocess.TimeoutExpired:
         server.stop()
         raise AssertionError(f"It started:\n{server.log}") from None
@@ -173,7 +173,7 @@ def test_commands_work_from_any_directory(tmp_path: Path, server: DashboardServe
         env=server.environment,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=scale_timeout(60),
         check=True,
     )
     assert re.fullmatch(r"\S+", done.stdout.strip().splitlines()[-1])

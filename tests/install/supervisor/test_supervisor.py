@@ -19,7 +19,7 @@ import pytest
 from dashboard.install.supervisor.children import LONGEST_WAIT_S, compute_restart_delay
 from dashboard.install.supervisor.plan import Child, ProcessPlan, write_plan_to_pipe
 from dashboard.install.supervisor.processes import get_local_url
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.processes import is_process_alive, list_process_tree
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -93,7 +93,7 @@ def supervise(tmp_path: Path) -> Iterator[Callable[..., SupervisorRun]]:
     for run in runs:
         if run.process.poll() is None:
             run.process.send_signal(signal.SIGTERM)
-            run.process.wait(15)
+            run.process.wait(scale_timeout(15))
 
 
 def test_printed_url_is_reachable_from_this_machine(settings: Any) -> None:
@@ -164,7 +164,7 @@ def test_stop_signal_ends_all_processes(number: signal.Signals, supervise: Calla
     everybody = list_process_tree(run.process.pid)
     assert len(everybody) == 5
     run.process.send_signal(number)
-    assert run.process.wait(15) == 0
+    assert run.process.wait(scale_timeout(15)) == 0
     assert not [one for one in everybody if is_process_alive(one)]
     assert not run.status.exists()
 
@@ -176,7 +176,7 @@ def test_children_exit_when_the_supervisor_is_killed(supervise: Callable[..., Su
         run.wait_for(text)
     everybody = list_process_tree(run.process.pid)
     run.process.kill()
-    run.process.wait(15)
+    run.process.wait(scale_timeout(15))
     wait_until(lambda: not any(map(is_process_alive, everybody)), 20, "every process is gone")
 
 
@@ -187,7 +187,7 @@ def test_initial_password_is_printed_even_if_startup_stalls(
     run.wait_for("here")
     assert "hush" not in run.log
     run.process.send_signal(signal.SIGTERM)
-    run.process.wait(15)
+    run.process.wait(scale_timeout(15))
     run.wait_for("Sign in as admin with the password hush")
 
 
@@ -200,7 +200,7 @@ def test_child_process_can_be_configured_to_stop_last(supervise: Callable[..., S
     run = supervise(("broker", says_so, {"ends_last": True}), ("shop", says_so))
     run.wait_for("there", times=2)
     run.process.send_signal(signal.SIGINT)
-    run.process.wait(15)
+    run.process.wait(scale_timeout(15))
     run.wait_for("Stopped in")
     assert run.log.index("shop   │ ending") < run.log.index("broker │ ending")
 

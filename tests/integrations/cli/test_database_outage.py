@@ -13,6 +13,7 @@ import requests
 from dashboard.core.config.data_folder import BASE_DIR
 from tests.messages.replays.conftest import shop
 from tests.support.servers.postgres import make_cluster
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import start_dashboard
 
 __all__ = ["shop"]
@@ -46,12 +47,14 @@ def test_replay_command_outlasts_a_database_outage(any_broker, vhost, shop, tmp_
             assert "Started replay" in replay.stderr.readline()
             postgres.kill()
             api = server.api(token).get(f"{server.url}/api/v1/brokers")
-            page = requests.get(f"{server.url}/queues", cookies={settings.SESSION_COOKIE_NAME: "x" * 32}, timeout=30)
+            page = requests.get(
+                f"{server.url}/queues", cookies={settings.SESSION_COOKIE_NAME: "x" * 32}, timeout=scale_timeout(30)
+            )
             time.sleep(3)
             postgres.start()
         finally:
             jobs.resume()
-        output, errors = replay.communicate(timeout=120)
+        output, errors = replay.communicate(timeout=scale_timeout(120))
     for response in (api, page):
         assert (response.status_code, response.headers["Retry-After"]) == (503, "5")
         assert "database is unavailable" in response.text

@@ -8,6 +8,7 @@ import pytest
 from brokers.rabbitmq.http.client import BrokerResponse
 from dashboard.integrations.gateway import concurrent_calls
 from dashboard.integrations.gateway.concurrent_calls import BusyError, RequestDeduplicator, limit_concurrency
+from tests.support.waiting import scale_timeout
 
 
 def answer(number):
@@ -21,19 +22,19 @@ def test_concurrent_requests_share_one_response():
         made.append(1)
         number = len(made)
         begun.set()
-        assert go.wait(20)
+        assert go.wait(scale_timeout(20))
         return answer(number)
 
     with ThreadPoolExecutor(3) as pool:
         first = pool.submit(lists.get, "queues", call)
-        assert begun.wait(20)
+        assert begun.wait(scale_timeout(20))
         begun.clear()
         lists.invalidate()
         later = pool.submit(lists.get, "queues", call)
-        assert begun.wait(20)
+        assert begun.wait(scale_timeout(20))
         same = pool.submit(lists.get, "queues", lambda: pytest.fail("it was asked once more"))
         go.set()
-        assert [one.result(20).body for one in (first, later, same)] == [b"1", b"2", b"2"]
+        assert [one.result(scale_timeout(20)).body for one in (first, later, same)] == [b"1", b"2", b"2"]
     assert lists.get("queues", lambda: answer(9)).body == b"9"
 
 

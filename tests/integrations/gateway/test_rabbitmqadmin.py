@@ -10,6 +10,7 @@ import pytest
 import requests
 
 from tests.support.installs.downloads import skip_unavailable
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.timeout(300)
 @pytest.fixture(scope="module")
 def script(any_broker, tmp_path_factory):
     """The path of the broker's rabbitmqadmin script, or of Debian's for RabbitMQ 4.3, which serves none."""
-    found = requests.get(f"{any_broker.management}/cli/rabbitmqadmin", timeout=10)
+    found = requests.get(f"{any_broker.management}/cli/rabbitmqadmin", timeout=scale_timeout(10))
     if found.status_code == 404:
         installed = shutil.which("rabbitmqadmin")
         return installed or skip_unavailable("This broker serves no rabbitmqadmin, and none is installed.")
@@ -43,7 +44,7 @@ def admin(script, any_broker, shop_dashboard, vhost):
             ],
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=scale_timeout(60),
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr
@@ -102,7 +103,7 @@ def test_rabbitmqadmin_can_export_and_import_definitions(admin, tmp_path):
 def test_requests_require_a_valid_token(shop_dashboard):
     address = f"{shop_dashboard.url}/rabbitmq/shop/api/overview"
     for auth in (None, ("admin", "wrong"), ("somebody", shop_dashboard.token())):
-        answer = requests.get(address, auth=auth, timeout=20)
+        answer = requests.get(address, auth=auth, timeout=scale_timeout(20))
         assert (answer.status_code, answer.json()["error"]) == (401, "not_authorized")
     answer = requests.get(f"{shop_dashboard.url}/rabbitmq/none/api/overview", auth=("admin", shop_dashboard.token()))
     assert answer.status_code == 404

@@ -11,7 +11,7 @@ from mcp.client.streamable_http import create_mcp_http_client, streamable_http_c
 from dashboard.integrations.mcp.caller import mark_as_untrusted
 from dashboard.integrations.mcp.tools import TOOLS
 from dashboard.integrations.mcp.write_tools import ACTING
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -89,7 +89,9 @@ def test_tool_reports_why_messages_failed(ask, amqp, vhost):
 def test_mcp_requires_a_valid_token(shop_dashboard):
     asked = {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}
     for headers in ({}, {"Authorization": "Bearer wrn_wrong"}):
-        answer = requests.post(f"{shop_dashboard.url}/mcp", data=json.dumps(asked), headers=headers, timeout=20)
+        answer = requests.post(
+            f"{shop_dashboard.url}/mcp", data=json.dumps(asked), headers=headers, timeout=scale_timeout(20)
+        )
         assert answer.status_code == 401
 
 

@@ -28,7 +28,7 @@ from dashboard.messages.actions.messages import archive_messages
 from tests.messages.auto_scans.site import build_body
 from tests.support.messages.collecting import collect_now, confirm_collecting
 from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.slow
 QUEUE = "orders.dlq"
@@ -86,7 +86,7 @@ def run_worker():
         yield
     finally:
         worker.request_shutdown()
-        assert worker.join(30)
+        assert worker.join(scale_timeout(30))
 
 
 @pytest.fixture

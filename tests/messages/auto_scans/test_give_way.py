@@ -27,7 +27,7 @@ from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import replay, run_job_inline
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.slow
 QUEUE = "a.dlq"
@@ -55,7 +55,7 @@ def hold_messages(site: Site) -> Iterator[Job]:
             yield job
         finally:
             done.set()
-            assert runner.join(30)
+            assert runner.join(scale_timeout(30))
 
 
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
@@ -99,7 +99,7 @@ def test_a_manual_scan_replaces_a_queued_automatic_scan_and_follows_a_running_on
         manual = start_scan(site.broker, site.vhost, QUEUE, 100, "maya")
         assert runner.start_waiting_jobs() == 0
     assert runner.start_waiting_jobs() == 1
-    assert runner.join(30)
+    assert runner.join(scale_timeout(30))
     assert (Job.objects.get(pk=manual.pk).state, site.count_scanned(QUEUE)) == ("done", 30)
 
 

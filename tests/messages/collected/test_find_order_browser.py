@@ -19,7 +19,7 @@ from playwright.sync_api import expect
 from tests.support.messages.dead_letters import Shop
 from tests.support.messages.outcomes import Application
 from tests.support.messages.scans import generate_spring_failures
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -90,7 +90,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         dialog.get_by_role("button", name="Start collecting").click()
         expect(page.get_by_text("This page updates by itself")).to_be_visible()
         hit = page.locator(".result", has_text=orders[-3])
-        hit.get_by_role("link", name="Replay group…").click(timeout=PATIENCE_S * 1000)
+        hit.get_by_role("link", name="Replay group…").click(timeout=scale_timeout(PATIENCE_S * 1000))
         found_s = time.monotonic() - started
         expect(page.get_by_text("This page updates by itself")).to_have_count(0)
         dialog.get_by_role("button", name=f"Replay {len(orders):,}").click()
@@ -104,7 +104,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
             f"{confirmed_s:.0f} s, {len(orders):,} messages handled after {handled_s:.0f} s."
         )
         wait_until(lambda: read_queue().get("collected") == total - len(orders), 60, "the poll counts the rest")
-    expect(page.locator("#main")).to_contain_text(f"{len(orders):,} sent, none failed again", timeout=120_000)
+    expect(page.locator("#main")).to_contain_text(f"{len(orders):,} sent, none failed again")
     assert clicks <= 6
     assert handler.processed == Counter(orders)
     assert shop.count(DLQ) == shop.count("work") == 0

@@ -10,8 +10,6 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(700)]
-# Polls are less frequent on a busy machine.
-SLOW = 150_000
 
 
 def test_page_updates_live_as_dead_letters_arrive(
@@ -41,13 +39,13 @@ def test_page_updates_live_as_dead_letters_arrive(
     sign_in_page(page, server)
     page.goto(f"{server.url}/dead-letters")
     row = page.locator("tbody tr[data-row]", has_text=graves)
-    expect(row).to_be_visible(timeout=SLOW)
-    expect(row.locator("td").nth(1)).to_have_text("3", timeout=SLOW)
+    expect(row).to_be_visible()
+    expect(row.locator("td").nth(1)).to_have_text("3")
     expect(row).to_contain_text(work)
     reject_messages(4)
-    expect(row.locator("td").nth(1)).to_have_text("7", timeout=SLOW)
+    expect(row.locator("td").nth(1)).to_have_text("7")
     channel.queue_purge(graves)
-    expect(row).to_have_count(0, timeout=SLOW)
+    expect(row).to_have_count(0)
     page.get_by_role("group", name="Filters").get_by_role("link", name="All").click()
     expect(row.locator("td").nth(1)).to_have_text("0")
     expect(page).to_have_url(f"{server.url}/dead-letters?show=all")

@@ -10,6 +10,7 @@ from playwright.sync_api import Page, expect
 
 from tests.support.messages.dead_letters import Shop
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import BrowserErrors, sign_in_page, wait_for_dead_letter_queue
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -20,7 +21,9 @@ def add_broker(server: DashboardServer, broker: TestBroker, name: str) -> int:
     """Add a broker through the API and return its ID."""
     given = {"name": name, "management_url": broker.management, "username": broker.username}
     session = server.api(server.token())
-    made = session.post(f"{server.url}/api/v1/brokers", json=given | {"password": broker.password}, timeout=60).json()
+    made = session.post(
+        f"{server.url}/api/v1/brokers", json=given | {"password": broker.password}, timeout=scale_timeout(60)
+    ).json()
     return int(made["id"])
 
 
@@ -105,7 +108,7 @@ def test_editor_keeps_the_bytes_that_were_not_edited(
     wait_for_dead_letter_queue(page, address)
     page.goto(address)
     page.get_by_role("button", name="Scan 1 message").click()
-    page.locator(".groups tbody tr").get_by_role("link").first.click(timeout=120_000)
+    page.locator(".groups tbody tr").get_by_role("link").first.click()
     page.get_by_role("link", name="Edit and replay…").click()
     dialog = page.get_by_role("dialog")
     text_area = dialog.get_by_label("Body", exact=True)

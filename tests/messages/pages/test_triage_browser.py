@@ -14,6 +14,7 @@ from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.messages.dead_letters import Shop
 from tests.support.messages.scans import KINDS, fill_with_failures
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -36,7 +37,7 @@ def unreadable(shop: Shop) -> Iterator[None]:
 def confirm(page: Page, button: Locator) -> None:
     button.click()
     expect(page.locator(".replay__result h2")).to_have_text(
-        re.compile("still waiting in the queue|deleted"), timeout=JOB_MS
+        re.compile("still waiting in the queue|deleted"), timeout=scale_timeout(JOB_MS)
     )
 
 
@@ -50,7 +51,7 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
     wait_for_dead_letter_queue(page, queue_url)
     page.goto(queue_url)
     page.get_by_role("button", name="Scan 20,000 messages").click()
-    expect(page.locator(".groups tbody tr")).to_have_count(8, timeout=JOB_MS)
+    expect(page.locator(".groups tbody tr")).to_have_count(8, timeout=scale_timeout(JOB_MS))
 
     with unreadable(shop):
         for exception, message, count in reversed(KINDS):
@@ -69,7 +70,7 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
         replay = dialog.get_by_role("button", name="Replay 9,000 messages")
         expect(replay).to_be_visible()
     replay.click()
-    expect(page.get_by_text("Queue work has no consumers for")).to_be_visible(timeout=JOB_MS)
+    expect(page.get_by_text("Queue work has no consumers for")).to_be_visible(timeout=scale_timeout(JOB_MS))
     assert shop.count("work") == 500
     confirm(page, page.get_by_role("button", name="Disable protection"))
     assert (shop.count("work"), shop.count("dead")) == (9000, 11_000)
@@ -99,7 +100,9 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
     expect(page.get_by_role("link", name="Replay 9,502…")).to_be_visible()
 
     api = shop_dashboard.api(shop_dashboard.token())
-    entries = api.get(f"{shop_dashboard.url}/api/v1/audit", params={"vhost": vhost}, timeout=60).json()["items"]
+    entries = api.get(f"{shop_dashboard.url}/api/v1/audit", params={"vhost": vhost}, timeout=scale_timeout(60)).json()[
+        "items"
+    ]
     actions = [entry["action"] for entry in reversed(entries) if entry["vhost"] == vhost]
     unprotect = ["letters.pause_replay", "letters.disable_replay_protection", "letters.resume_replay"]
     assert actions == ["letters.scan", "letters.replay", *unprotect, "letters.delete", "letters.edit"]

@@ -12,6 +12,7 @@ from brokers.registry.models import Broker
 from tests.brokers.messages.conftest import quick_starts  # noqa: F401 - for every test here
 from tests.support.messages.dead_letters import Shop, register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 @pytest.fixture
@@ -29,7 +30,7 @@ def worker(transactional_db: None) -> Iterator[Worker]:
     over.set()
     thread.join()
     made.request_shutdown()
-    assert made.join(20)
+    assert made.join(scale_timeout(20))
 
 
 @pytest.fixture

@@ -26,11 +26,11 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         # Depth is polled before definitions, so wait until the queue is detected as a dead-letter queue.
         page.goto(f"{server.url}/dead-letters")
         row = page.locator("tbody tr[data-row]", has_text=vhost)
-        row.get_by_role("link", name="Replay dead").click(timeout=120_000)
+        row.get_by_role("link", name="Replay dead").click()
         is_quorum = any_broker.api("GET", f"queues/{vhost}/dead")["type"] == "quorum"
         if is_quorum:
             page.get_by_role("button", name="Scan and preview").click()
-        expect(page.get_by_text("Consumers get the routing key order.created")).to_be_visible(timeout=60_000)
+        expect(page.get_by_text("Consumers get the routing key order.created")).to_be_visible()
         page.get_by_label("Header x-retries").select_option("reset")
         expect(page.get_by_role("list", name="Header edits")).to_contain_text("changed 5 → 0")
         page.get_by_text("More options").click()
@@ -40,19 +40,19 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         page.get_by_role("button", name="Send test batch of 5").click()
 
         badge = page.locator("h1 .badge")
-        expect(badge).to_have_text("Needs confirmation", timeout=60_000)
+        expect(badge).to_have_text("Needs confirmation")
         expect(page.locator("[data-live='page.confirmed']")).to_have_text("5")
         page.set_viewport_size({"width": 360, "height": 740})
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
         page.set_viewport_size({"width": 1280, "height": 800})
         page.get_by_role("button", name="Replay the rest").click()
 
-        expect(badge).to_have_text("Running", timeout=60_000)
+        expect(badge).to_have_text("Running")
         page.get_by_role("button", name="Cancel…").click()
         expect(page.get_by_role("heading", name="Cancel the replay?")).to_be_visible()
         page.get_by_role("button", name="Don’t cancel").click()
         headline = page.locator(".replay__result h2")
-        expect(headline).to_have_text("60 sent, still waiting in the queue", timeout=150_000)
+        expect(headline).to_have_text("60 sent, still waiting in the queue")
         assert (shop.count("work"), shop.count("dead")) == (60, 0)
         for _ in range(60):
             method, properties, _ = shop.channel.basic_get("work")
@@ -60,7 +60,7 @@ def test_user_can_complete_a_replay_after_a_dry_run(
             shop.channel.basic_reject(method.delivery_tag, requeue=False)
         # On RabbitMQ 4.0 to 4.2, a peek at a default quorum queue would use up a redelivery.
         is_bound = is_quorum and any_broker.version in {"4.0", "4.1", "4.2"}
-        expect(headline).to_have_text(f"{'Up to ' if is_bound else ''}60 of 60 failed again", timeout=60_000)
+        expect(headline).to_have_text(f"{'Up to ' if is_bound else ''}60 of 60 failed again")
         page.get_by_role("link", name="Replays").first.click()
         expect(page.locator("tbody tr").first).to_contain_text("60 of 60 failed again")
     finally:
@@ -77,10 +77,10 @@ def test_dialog_scans_a_quorum_queue_and_keeps_the_input(
         sign_in_page(page, shop_dashboard)
         page.goto(f"{shop_dashboard.url}/dead-letters")
         row = page.locator("tbody tr[data-row]", has_text=vhost)
-        row.get_by_role("link", name="Replay dead").click(timeout=120_000)
+        row.get_by_role("link", name="Replay dead").click()
         page.get_by_label("Keep the routing key").uncheck()
         page.get_by_role("button", name="Scan and preview").click()
-        expect(page.locator("#preview")).to_contain_text("order.created → work", timeout=60_000)
+        expect(page.locator("#preview")).to_contain_text("order.created → work")
         page.get_by_text("More options").click()
         page.get_by_label("Maximum messages").fill("2")
         expect(page.get_by_role("button", name="Replay 2 messages")).to_be_enabled()

@@ -28,7 +28,7 @@ def test_user_finds_an_unscanned_message_and_exports_its_variant(shop_dashboard,
     scan = page.get_by_role("row").filter(has_text=vhost).get_by_role("button", name="Scan dead")
     wait_until(lambda: page.reload() and scan.count(), 60, "a poll has counted the messages")
     scan.click()
-    expect(page.get_by_role("link", name="order 991234")).to_be_visible(timeout=60_000)
+    expect(page.get_by_role("link", name="order 991234")).to_be_visible()
     assert find_axe_violations(page) == []
 
     page.get_by_role("link", name="HttpError: status 400").click()

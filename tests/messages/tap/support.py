@@ -19,7 +19,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.messages.actions.tap import TapRequest, TapSession
 from dashboard.messages.actions.tap_feed import TapFeed
 from tests.support.messages.archive import read_body
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 
 def declare_orders(channel, **arguments):
@@ -117,7 +117,7 @@ def watch(here, vhost, name="work", kind="queue", *, actor=None, reload_rights=N
         yield session
     finally:
         session.stop()
-        assert session.ended.wait(30)
+        assert session.ended.wait(scale_timeout(30))
 
 
 def read_bodies(session, received, query=""):
@@ -170,7 +170,7 @@ class Publisher:
 
     def __exit__(self, *_):
         self._is_stopping = True
-        self._thread.join(60)
+        self._thread.join(scale_timeout(60))
         assert not self._unconfirmed
 
     def wait_for(self, outcome, more=1000):

@@ -25,7 +25,7 @@ from tests.messages.tap.support import (
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.builders import PASSWORD
 from tests.support.messages.dead_letters import RejectingConsumer
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import free_port
 
@@ -198,7 +198,7 @@ def test_tail_prints_json_lines_that_can_be_published(server, any_broker, vhost,
         publish_order(channel, 7)
         masked = tail.stdout.readline()
         publish(channel, "orders", "order.new", b'{"order": 70}')
-        plain, errors = tail.communicate(timeout=30)
+        plain, errors = tail.communicate(timeout=scale_timeout(30))
     assert tail.returncode == 0
     assert "Received 3 messages: 2 printed, 1 not matching, 0 missed." in errors
     assert json.loads(masked)["position"] == 2
@@ -209,7 +209,7 @@ def test_tail_prints_json_lines_that_can_be_published(server, any_broker, vhost,
 
     with run_tail(server, "shop", vhost, "orders", "--exchange", **remote) as tail:
         tail.send_signal(signal.SIGTERM)
-        assert tail.wait(30) == 130
+        assert tail.wait(scale_timeout(30)) == 130
     wait_until(lambda: not list_leftovers(any_broker, vhost), 20, "the tap ends with its command")
 
 
@@ -248,7 +248,7 @@ def test_tail_reports_safety_copies(server, any_broker, vhost, channel, is_remot
         unbind_during_traffic(any_broker, vhost, channel)
         if not is_remote:
             tail.send_signal(signal.SIGTERM)
-        assert "Copies may be duplicates" in tail.communicate(timeout=30)[1]
+        assert "Copies may be duplicates" in tail.communicate(timeout=scale_timeout(30))[1]
 
 
 @pytest.mark.parametrize("path", ["bindings/{}/e/orders/q/work/order.*", "queues/{}/work"])
@@ -258,4 +258,4 @@ def test_gateway_releases_a_tap_in_another_process(server, vhost, channel, path)
         api.delete(f"{server.url}/rabbitmq/shop/api/{path.format(vhost)}").raise_for_status()
         assert publish(channel, "orders", "order.new") == "returned"
         tail.send_signal(signal.SIGTERM)
-        assert tail.wait(30) == 130
+        assert tail.wait(scale_timeout(30)) == 130

@@ -13,7 +13,7 @@ from tests.messages.tap.support import (
     wait_for_publishes,
     watch,
 )
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
@@ -61,6 +61,6 @@ def test_tap_stops_once_it_can_keep_no_more(broker, here, vhost, channel, monkey
     with watch(here, vhost) as session, publish_numbers(broker, vhost) as outcomes:
         wait_for_publishes(outcomes)
         channel.queue_unbind("work", "orders", "order.*")
-        assert session.ended.wait(20)
+        assert session.ended.wait(scale_timeout(20))
     assert "can’t keep more" in session.end_reason
     assert session.copies.counts.not_kept >= list(outcomes.values()).count("confirmed") - len(drain(channel, "work"))

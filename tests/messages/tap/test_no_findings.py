@@ -19,7 +19,7 @@ from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, T
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.messages.outcomes import repeating
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import sign_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -91,7 +91,7 @@ def run_tap(server, *target):
 
 
 def query(server, sql):
-    with closing(sqlite3.connect(server.data_dir / DATABASE, timeout=30)) as database, database:
+    with closing(sqlite3.connect(server.data_dir / DATABASE, timeout=scale_timeout(30))) as database, database:
         return set(database.execute(sql))
 
 
@@ -105,13 +105,13 @@ def count_taps(node):
 
 
 def count_dropped_copies(node):
-    metrics = requests.get(f"{node.prometheus.removesuffix('/metrics')}/metrics", timeout=30).text
+    metrics = requests.get(f"{node.prometheus.removesuffix('/metrics')}/metrics", timeout=scale_timeout(30)).text
     return sum(map(int, re.findall(r'dead_lettered_maxlen_total\{.*"disabled".*\} (\d+)', metrics)))
 
 
 def test_taps_leave_only_audit_entries(node, make_dashboard):
     def get(path):
-        return api.get(f"{server.url}/api/v1/{path}", timeout=60).json()["items"]
+        return api.get(f"{server.url}/api/v1/{path}", timeout=scale_timeout(60)).json()["items"]
 
     def has_only_the_applications_consumers():
         consumers = {one["name"]: one["figures"]["consumers"] for one in get(f"brokers/1/queues?vhost={VHOST}")}
@@ -127,10 +127,12 @@ def test_taps_leave_only_audit_entries(node, make_dashboard):
         api = server.api(server.token())
         # A tap on a stream counts as a consumer until the next listing.
         rule = {"name": "Consumers", "measure": "consumers", "vhost": VHOST, "sum": True, "above": 4, "for": "0s"}
-        api.post(f"{server.url}/api/v1/alerts/rules", json=rule, timeout=60).raise_for_status()
+        api.post(f"{server.url}/api/v1/alerts/rules", json=rule, timeout=scale_timeout(60)).raise_for_status()
         wait_until(has_only_the_applications_consumers, 120, "the queues are polled")
         if node.release < (4,):
-            api.put(f"{server.url}/api/v1/brokers/1/usage", json={"listening": True}, timeout=60).raise_for_status()
+            api.put(
+                f"{server.url}/api/v1/brokers/1/usage", json={"listening": True}, timeout=scale_timeout(60)
+            ).raise_for_status()
             listening = "SELECT 1 FROM usage_coveredperiod WHERE source = 'events'"
             wait_until(lambda: query(server, listening), 90, "the listener is running")
         timeline = get("timeline")
@@ -142,7 +144,9 @@ def test_taps_leave_only_audit_entries(node, make_dashboard):
             wait_until(has_only_the_applications_consumers, 30, "the stream's tap isn't counted")
             # Some detectors run only every few minutes.
             query(server, "UPDATE problems_detectorrecord SET due_ms = 0")
-            page = sign_in(server).get(f"{server.url}/brokers/1/exchange?vhost={VHOST}&name=dlx", timeout=60)
+            page = sign_in(server).get(
+                f"{server.url}/brokers/1/exchange?vhost={VHOST}&name=dlx", timeout=scale_timeout(60)
+            )
             assert page.ok
             assert TAP_PREFIX not in page.text
 

@@ -24,7 +24,7 @@ from tests.messages.tap.support import (
     watch,
 )
 from tests.support.builders import make_user
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
@@ -55,7 +55,7 @@ def test_warrens_unbind_takes_no_message_and_the_tap_resumes(broker, here, vhost
 def test_tap_stops_if_a_release_is_never_withdrawn(broker, here, vhost, channel, monkeypatch):
     monkeypatch.setattr(release, "_LONGEST_RELEASE_S", 1)
     with watch(here, vhost) as session, release.release_taps(here, vhost, "binding.delete"):
-        assert session.ended.wait(20)
+        assert session.ended.wait(scale_timeout(20))
     assert "paused for too long" in session.end_reason
     assert list_tap_bindings(broker, vhost) == []
 
@@ -107,7 +107,7 @@ def test_administrator_can_disable_taps(broker, here, vhost, channel):
     with watch(here, vhost) as session:
         for client, status in ((signed_in(make_user("olga", Role.OPERATOR)), 403), (admin, 200)):
             assert client.patch(url, {"taps_disabled": True}, content_type="application/json").status_code == status
-        assert session.ended.wait(20)
+        assert session.ended.wait(scale_timeout(20))
     assert "disabled live taps" in session.end_reason
     assert not list_tap_bindings(broker, vhost)
     refused = admin.post(f"{url}/tap", {"vhost": vhost, "name": "work"}, content_type="application/json")

@@ -21,6 +21,7 @@ from dashboard.messages.actions.tap_feed import TapFeed
 from tests.messages.tap.support import as_member, drain, publish, read_bodies, read_safety_copies, set_policy, watch
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import replay
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
@@ -63,7 +64,7 @@ def test_copies_outlive_their_queue_and_the_viewers_permission(here, vhost, chan
         channel.queue_delete("work")
         publish(channel, "orders", "order.new", b"1")
         Grant.objects.update(role=Role.VIEWER)
-        assert session.ended.wait(20)
+        assert session.ended.wait(scale_timeout(20))
     assert read_safety_copies() == [b"1"]
 
 

@@ -34,7 +34,7 @@ from tests.messages.tap.support import (
 )
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -70,7 +70,7 @@ def test_tap_binds_again_to_a_recreated_exchange_and_ends_with_its_queue(broker,
         declare_orders(channel.connection.channel())
         wait_until(lambda: list_tap_bindings(broker, vhost), 10, "the tap binds again", lambda: session.end_reason)
         channel.queue_delete("work")
-        assert session.ended.wait(10)
+        assert session.ended.wait(scale_timeout(10))
     assert "no queue “work”" in session.end_reason
     assert not list_leftovers(broker, vhost)
 
@@ -79,7 +79,7 @@ def test_deleting_its_exchange_ends_the_tap(broker, here, vhost, channel, monkey
     monkeypatch.setattr(running, "_FULL_CHECK_INTERVAL_S", 0.5)
     with watch(here, vhost) as session:
         channel.exchange_delete(session.tap.source.tap_name)
-        assert session.ended.wait(10)
+        assert session.ended.wait(scale_timeout(10))
     assert not list_leftovers(broker, vhost)
 
 
@@ -172,7 +172,7 @@ def test_revocation_ends_the_tap_and_withholds_waiting_messages(broker, here, vh
     with watch(here, vhost, **as_member(user)) as session:
         publish(channel, "orders", "order.new", b"1")
         Grant.objects.update(role=Role.VIEWER)
-        assert session.ended.wait(10)
+        assert session.ended.wait(scale_timeout(10))
         assert read_bodies(session, 1) == []
     assert not list_leftovers(broker, vhost)
     with watch(here, vhost, **as_member(user)) as session:
@@ -185,7 +185,7 @@ def test_number_of_taps_per_broker_is_limited(here, vhost, channel):
         assert all(session.has_started for session in allowed)
         assert "which is the limit" in refused.end_reason
     with watch(here, vhost, duration_s=0.2) as session:
-        assert session.ended.wait(10)
+        assert session.ended.wait(scale_timeout(10))
         assert session.end_reason.startswith("Reached the time limit")
 
 
@@ -193,7 +193,7 @@ def test_heavy_traffic_stops_the_tap(broker, here, vhost, channel, monkeypatch):
     monkeypatch.setattr(consumer, "MAX_BYTE_RATE", 1000)
     with watch(here, vhost) as session:
         publish(channel, "orders", "order.new", bytes(100_000))
-        assert session.ended.wait(10)
+        assert session.ended.wait(scale_timeout(10))
     assert session.end_reason.startswith("Traffic exceeded")
     assert not list_leftovers(broker, vhost)
 

@@ -32,7 +32,7 @@ from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
 from tests.support.rabbitmq.versions import VERSIONS
 from tests.support.servers.certificates import make_certificate
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
@@ -237,7 +237,7 @@ def test_stream_tap_keeps_up_over_tls_and_stops_if_it_cannot(tmp_path, monkeypat
             wait_until(lambda: session.buffer.received == publisher.counts["published"], 3, "the tap has all")
         monkeypatch.setattr(consumer, "_STREAM_PREFETCH", 2)
         with watch(here, "/") as session, Publisher(broker.amqp, "/"):
-            assert session.ended.wait(30)
+            assert session.ended.wait(scale_timeout(30))
         assert session.end_reason.startswith("Messages arrived faster")
 
 
@@ -294,7 +294,7 @@ def test_publishers_recover_from_the_loss_of_the_taps_node(version, also_killed,
                 cluster.kill(3)
                 if also_killed == "the command":
                     tail.kill()
-                assert tail.wait(60)
+                assert tail.wait(scale_timeout(60))
                 publisher.wait_for("confirmed", 3000)
         times = publisher.nacked_at or [0]
         print(

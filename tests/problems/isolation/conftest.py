@@ -4,6 +4,7 @@ from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.delivery import courier
 from tests.alerts.receivers import http_receiver
 from tests.problems.isolation.scene import Scene
+from tests.support.waiting import scale_timeout
 
 
 @pytest.fixture
@@ -18,4 +19,4 @@ def scene(clock, hang, receiver, monkeypatch):
     scene = Scene(clock, hang, receiver, monkeypatch)
     yield scene
     scene.repair()
-    courier.join(60)
+    courier.join(scale_timeout(60))

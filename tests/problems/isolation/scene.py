@@ -23,7 +23,7 @@ from dashboard.schedule import NOTIFY
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 # Longer than any notification delay or grace period.
 STEP_S = 130
@@ -77,7 +77,7 @@ class Scene:
         self._planted.clear()
         self._hang.release()
         for thread in self._hung_threads:
-            thread.join(60)
+            thread.join(scale_timeout(60))
 
     def run(self, steps, *tasks):
         """Poll, run `tasks`, track, notify and deliver. Return the new payloads about brokers."""

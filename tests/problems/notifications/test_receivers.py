@@ -19,6 +19,7 @@ from tests.alerts.test_alertmanager import PROGRAM, alertmanager, receiver  # no
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, Scene, build_finding
 from tests.support.builders import make_user
 from tests.support.installs.downloads import UNAVAILABLE
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import signed_in
 
 pytestmark = [
@@ -77,7 +78,8 @@ def test_users_get_one_incident_and_programs_get_each_event(alertmanager, servic
 
     def list_active_alerts():
         return sorted(
-            one["labels"]["alertname"] for one in requests.get(f"{alertmanager}/api/v2/alerts", timeout=5).json()
+            one["labels"]["alertname"]
+            for one in requests.get(f"{alertmanager}/api/v2/alerts", timeout=scale_timeout(5)).json()
         )
 
     scene.values = {"time_lag": 600.0, "ready": 90.0}

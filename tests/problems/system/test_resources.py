@@ -25,6 +25,7 @@ from dashboard.problems.system.status import read_system_status
 from tests.problems.system.support import Installation, list_payloads, list_received, list_titles
 from tests.support.builders import append_snapshot, make_broker, make_user
 from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.gate
 
@@ -111,8 +112,10 @@ def test_missing_permission_is_a_problem_only_if_backups_worked(warren: Installa
     name = f"backup-{secrets.token_hex(4)}"
     url = f"{broker.management}/api/users/{name}"
     auth = broker.username, broker.password
-    requests.put(url, json={"password": "secret", "tags": tags}, auth=auth, timeout=30).raise_for_status()
-    warren.stack.callback(requests.delete, url, auth=auth, timeout=30)
+    requests.put(
+        url, json={"password": "secret", "tags": tags}, auth=auth, timeout=scale_timeout(30)
+    ).raise_for_status()
+    warren.stack.callback(requests.delete, url, auth=auth, timeout=scale_timeout(30))
     row = make_broker(management_url=broker.management, username=name)
     warren.run(2, partial(run_nightly_backup, row.pk), minutes=30)
     assert not list_titles()

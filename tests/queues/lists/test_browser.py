@@ -92,7 +92,7 @@ def test_list_can_be_sorted_and_filtered_by_clicking(
     open_queue_list(page, server, vhost)
     ready = page.get_by_role("button", name="Ready", exact=False).first
     ready.click()
-    expect(page.locator(NAMES)).to_have_text(["delta", "gamma", "beta", "alpha"], timeout=SLOW)
+    expect(page.locator(NAMES)).to_have_text(["delta", "gamma", "beta", "alpha"])
     expect(page).to_have_url(re.compile(r"sort=-ready"))
     expect(page.locator("th[aria-sort=descending]")).to_contain_text("Ready")
     page.get_by_role("button", name="Ready", exact=False).first.click()
@@ -138,26 +138,26 @@ def test_list_is_updated_without_reloading(
     filled: pika.adapters.blocking_connection.BlockingChannel,
 ) -> None:
     open_queue_list(page, server, vhost, "&sort=-ready")
-    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW)
-    expect(page.locator(NAMES).first).to_have_text("delta", timeout=SLOW)
+    expect(page.locator("#live-state")).to_have_text("Live")
+    expect(page.locator(NAMES).first).to_have_text("delta")
     page.evaluate("window.notReloaded = true")
     page.mouse.move(5, 5)
     for _ in range(9):
         filled.basic_publish("", "alpha", b"x")
     # The value, the row order and the total update without a reload.
-    expect(page.locator("tr", has_text="alpha").locator("[data-live$='.ready']")).to_have_text("9", timeout=SLOW)
-    expect(page.locator(NAMES).first).to_have_text("alpha", timeout=SLOW)
-    expect(page.locator("[data-live='page.matching']")).to_contain_text("15 ready", timeout=SLOW)
+    expect(page.locator("tr", has_text="alpha").locator("[data-live$='.ready']")).to_have_text("9")
+    expect(page.locator(NAMES).first).to_have_text("alpha")
+    expect(page.locator("[data-live='page.matching']")).to_contain_text("15 ready")
     filled.queue_declare("omega", durable=True)
-    expect(page.locator(NAMES)).to_have_count(5, timeout=SLOW)
+    expect(page.locator(NAMES)).to_have_count(5)
     filled.queue_delete("beta")
-    expect(page.locator(NAMES)).to_have_count(4, timeout=SLOW)
+    expect(page.locator(NAMES)).to_have_count(4)
     expect(page.locator("tr", has_text="beta")).to_have_count(0)
     # Live updates follow a filter that was applied later.
     page.locator("#queues-name").press_sequentially("g", delay=20)
     expect(page.locator(NAMES)).to_have_text(["gamma", "omega"])
     filled.basic_publish("", "omega", b"x")
-    expect(page.locator("tr", has_text="omega").locator("[data-live$='.ready']")).to_have_text("1", timeout=SLOW)
+    expect(page.locator("tr", has_text="omega").locator("[data-live$='.ready']")).to_have_text("1")
     assert page.evaluate("window.notReloaded")
 
 

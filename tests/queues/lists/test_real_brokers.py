@@ -26,6 +26,7 @@ from dashboard.queues.lists.query import QueuesQuery
 from tests.brokers.polling.conftest import register
 from tests.support.builders import make_user
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import read_html
 
 # Polling writes rows in its own transactions.
@@ -76,7 +77,7 @@ def fetch_broker_counts(broker: TestBroker, vhost: str) -> dict[str, tuple[str, 
 
 def wait_for_value(ask: Callable[[], object], wanted: object, seconds: float = 90) -> None:
     """Wait until `ask` returns `wanted`. Raises AssertionError with the difference on timeout."""
-    end = time.monotonic() + seconds
+    end = time.monotonic() + scale_timeout(seconds)
     while (answer := ask()) != wanted and time.monotonic() < end:
         time.sleep(0.5)
     assert answer == wanted

@@ -13,7 +13,6 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
-SLOW_MS = 150_000
 
 
 def test_binding_can_be_added_from_the_queue_page(
@@ -31,8 +30,8 @@ def test_binding_can_be_added_from_the_queue_page(
     # The broker itself may not have been polled yet.
     while page.goto(url).status == 404:
         page.wait_for_timeout(500)
-    expect(page.locator("h1 .badge")).to_have_text("No consumers", timeout=SLOW_MS)
-    expect(page.locator('.kpi [data-live$=".ready"]')).to_have_text("1", timeout=SLOW_MS)
+    expect(page.locator("h1 .badge")).to_have_text("No consumers")
+    expect(page.locator('.kpi [data-live$=".ready"]')).to_have_text("1")
     page.locator(".kpis").get_by_role("link", name="Unacked").click()
     for card in ("Consumers", "Details"):
         expect(page.get_by_role("region", name=card)).to_be_in_viewport(ratio=1)
@@ -41,8 +40,8 @@ def test_binding_can_be_added_from_the_queue_page(
     page.get_by_role("link", name="Bind…", exact=True).click()
     dialog.locator("[name=source]").fill("amq.fanout")
     dialog.get_by_role("button", name="Bind").click()
-    expect(bindings).to_contain_text("amq.fanout", timeout=SLOW_MS)
+    expect(bindings).to_contain_text("amq.fanout")
     bindings.get_by_role("link", name="Unbind…").click()
     dialog.get_by_role("button", name="Unbind").click()
-    expect(bindings).to_have_text("Default exchange only", timeout=SLOW_MS)
+    expect(bindings).to_have_text("Default exchange only")
     assert page.url == f"{url}#asked"

@@ -40,7 +40,7 @@ def open_when_ready(page: Page, server: DashboardServer, address: str, wanted: s
             break
         page.wait_for_timeout(500)
     page.goto(server.url + address)
-    expect(page.locator(wanted).first).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator(wanted).first).to_be_visible()
 
 
 def test_long_names_do_not_overflow_their_cells(

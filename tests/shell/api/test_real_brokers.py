@@ -14,7 +14,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import pytest
 
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = pytest.mark.timeout(420)
@@ -52,7 +52,7 @@ class MonitoredBroker:
     def call(self, path: str, token: str = "", method: str = "GET", body: Any = None) -> tuple[int, Any]:
         """Send the path verbatim. Higher-level HTTP clients would normalize it."""
         place = urlsplit(self.server.url)
-        connection = http.client.HTTPConnection(place.hostname or "", place.port, timeout=30)
+        connection = http.client.HTTPConnection(place.hostname or "", place.port, timeout=scale_timeout(30))
         headers = {"Authorization": f"Bearer {token or self.token}", "Content-Type": "application/json"}
         connection.request(method, f"/api/v1{path}", json.dumps(body) if body is not None else None, headers)
         answer = connection.getresponse()

@@ -18,6 +18,7 @@ from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.asgi import application
 from dashboard.charts.api import series
 from tests.shell.api.conftest import Api
+from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -42,19 +43,19 @@ def start_series_request(api: Api, broker: Broker, query: bytes) -> ApplicationC
 async def test_export_is_streamed_in_chunks(admin: Api, shop: Broker) -> None:
     sent = start_series_request(admin, shop, b"kind=queue&metrics=ready&format=jsonl")
     await sent.send_input({"type": "http.request"})
-    begin = await sent.receive_output(20)
+    begin = await sent.receive_output(scale_timeout(20))
     assert begin["status"] == 200
     assert dict(begin["headers"])[b"Content-Type"] == b"application/x-ndjson; charset=utf-8"
     parts = []
     more = True
     while more:
-        part = await sent.receive_output(20)
+        part = await sent.receive_output(scale_timeout(20))
         parts.append(part.get("body", b""))
         more = part.get("more_body", False)
     told = [json.loads(line) for line in b"".join(parts).splitlines()]
     assert told[-1]["rows"] == len(told) - 2 == 9
     assert len(parts) > 2
-    await sent.wait(20)
+    await sent.wait(scale_timeout(20))
 
 
 async def test_stream_stops_when_the_client_disconnects(
@@ -75,10 +76,10 @@ async def test_stream_stops_when_the_client_disconnects(
     sent = start_series_request(admin, shop, b"kind=queue&metrics=ready&format=csv")
     await sent.send_input({"type": "http.request"})
     for _ in range(5):
-        await sent.receive_output(20)
+        await sent.receive_output(scale_timeout(20))
     assert not closed.is_set()
     await sent.send_input({"type": "http.disconnect"})
-    await sent.wait(20)
+    await sent.wait(scale_timeout(20))
     assert await sync_to_async(closed.wait, thread_sensitive=False)(20)
     count = len(made)
     await asyncio.sleep(0.1)
@@ -97,9 +98,9 @@ async def test_failed_stream_sends_no_final_chunk(
     monkeypatch.setattr(series, "generate_export", breaks)
     sent = start_series_request(admin, shop, b"kind=queue&metrics=ready&format=csv")
     await sent.send_input({"type": "http.request"})
-    parts = [await sent.receive_output(20) for _ in range(3)]
+    parts = [await sent.receive_output(scale_timeout(20)) for _ in range(3)]
     assert b"".join(part.get("body", b"") for part in parts).endswith(b"error: Reading failed.\r\n")
-    await sent.wait(20)
+    await sent.wait(scale_timeout(20))
     # Without a final chunk the server closes the connection, so the client can tell that the response is incomplete.
     assert await sent.receive_nothing()
     assert all(part.get("more_body", True) for part in parts)

@@ -18,6 +18,7 @@ from django.db import connections
 from playwright.sync_api import Page, Route, WebSocketRoute
 
 from dashboard.shell.live import frames, threads
+from tests.support.waiting import scale_timeout
 
 
 @pytest.fixture
@@ -27,11 +28,11 @@ def live_db(transactional_db: None) -> Iterator[None]:
     together = Barrier(threads.THREADS)
 
     def close() -> None:
-        together.wait(10)
+        together.wait(scale_timeout(10))
         connections.close_all()
 
     for done in [threads.pool.submit(close) for _ in range(threads.THREADS)]:
-        done.result(20)
+        done.result(scale_timeout(20))
 
 
 HOST = "http://warren.test"

@@ -20,6 +20,7 @@ from brokers.metrics.series.metrics import Kind
 from tests.shell.live.pages import HIDE
 from tests.shell.live.switch import Switch
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.browser import BrowserErrors, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -50,14 +51,18 @@ class ProxiedDashboard:
 
     def rows_since(self, snapshot_id: int) -> list[tuple[int, int, bytes]]:
         """Return id, stored_ms and payload of the snapshots after one, oldest first."""
-        with sqlite3.connect(f"file:{self.server.data_dir}/warren.sqlite3?mode=ro", uri=True, timeout=20) as database:
+        with sqlite3.connect(
+            f"file:{self.server.data_dir}/warren.sqlite3?mode=ro", uri=True, timeout=scale_timeout(20)
+        ) as database:
             return database.execute(
                 "SELECT id, stored_ms, payload FROM series_snapshot WHERE id > ? ORDER BY id", [snapshot_id]
             ).fetchall()
 
     def get_queue_slot(self, vhost: str) -> int:
         """Return the slot of the vhost's queue."""
-        with sqlite3.connect(f"file:{self.server.data_dir}/warren.sqlite3?mode=ro", uri=True, timeout=20) as database:
+        with sqlite3.connect(
+            f"file:{self.server.data_dir}/warren.sqlite3?mode=ro", uri=True, timeout=scale_timeout(20)
+        ) as database:
             [(slot,)] = database.execute(
                 "SELECT slot FROM registry_brokerobject WHERE kind = 'queue' AND vhost = ? AND name = ?", [vhost, QUEUE]
             ).fetchall()
@@ -112,7 +117,7 @@ def opened(
         page.wait_for_timeout(500)
         page.reload()
     key = f"{page.locator('tr[data-row]').get_attribute('data-row')}.ready"
-    expect(page.locator(f'[data-live="{key}"]')).to_have_text("0", timeout=SLOW_MS)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("0")
     expect(page.locator("#live-state")).to_have_text("Live")
     page.evaluate("window.loaded = 'once'")
     yield page, key
@@ -141,10 +146,10 @@ class DepthProbe(threading.Thread):
         self.start()
 
     def run(self) -> None:
-        end = time.monotonic() + 30
+        end = time.monotonic() + scale_timeout(30)
         while not self.at_ms and time.monotonic() < end:
             asked_ms = time.time() * 1000
-            if self.wanted.search(requests.get(self.url, self.query, timeout=10).text):
+            if self.wanted.search(requests.get(self.url, self.query, timeout=scale_timeout(10)).text):
                 self.at_ms = asked_ms
             time.sleep(0.1)
 
@@ -166,7 +171,7 @@ def test_burst_of_messages_appears_promptly(
         page.evaluate(WATCH, [key, str(total)])
         publish(amqp, 40)
         told = DepthProbe(watched.broker, vhost, total)
-        expect(page.locator(f'[data-live="{key}"]')).to_have_text(str(total), timeout=SLOW_MS)
+        expect(page.locator(f'[data-live="{key}"]')).to_have_text(str(total))
         seen_ms = page.evaluate("window.seen")
         told.join()
         after_row.append(seen_ms - watched.find_stored_ms(slot, total, before))
@@ -184,12 +189,12 @@ def test_page_catches_up_after_being_offline(
 ) -> None:
     page, key = opened
     page.context.set_offline(True)
-    expect(page.locator("#live-state")).to_have_text("Offline", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Offline")
     publish(amqp, 7)
     watched.wait_for_snapshots(2)
     expect(page.locator(f'[data-live="{key}"]')).to_have_text("0")
     page.context.set_offline(False)
-    expect(page.locator(f'[data-live="{key}"]')).to_have_text("7", timeout=SLOW_MS)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("7")
     expect(page.locator("#live-state")).to_have_text("Live")
     # Chromium logs every connection attempt while offline.
     complaints.found[:] = [one for one in complaints.found if "ERR_INTERNET_DISCONNECTED" not in one]
@@ -204,7 +209,7 @@ def test_hidden_window_receives_no_updates(
     page.on("websocket", lambda socket: socket.on("framereceived", lambda text: frames.append(str(text))))
     sign_in_page(page, watched.server)
     page.goto(f"{watched.server.url}/brokers/1")
-    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Live")
     page.evaluate(HIDE, True)
     # By then the server has received the hide message.
     watched.wait_for_snapshots(1)
@@ -215,7 +220,7 @@ def test_hidden_window_receives_no_updates(
     page.wait_for_timeout(1000)
     assert len(frames) == count
     page.evaluate(HIDE, False)
-    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Live")
     assert '"op":"state"' in frames[count]
 
 
@@ -224,11 +229,11 @@ def test_page_reconnects_after_web_process_is_killed(
 ) -> None:
     page, key = opened
     publish(amqp, 5)
-    expect(page.locator(f'[data-live="{key}"]')).to_have_text("5", timeout=SLOW_MS)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("5")
     watched.server.children()["web"].kill()
-    expect(page.locator("#live-state")).to_have_text("Reconnecting…", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
     publish(amqp, 5)
-    expect(page.locator(f'[data-live="{key}"]')).to_have_text("10", timeout=SLOW_MS)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("10")
     expect(page.locator("#live-state")).to_have_text("Live")
     # Chromium logs every failed request, including those in flight.
     complaints.found[:] = [one for one in complaints.found if "net::ERR_" not in one]
@@ -246,9 +251,9 @@ def test_page_is_not_live_until_a_frozen_process_is_replaced(
     page, key = opened
     watched.server.children()[process].suspend()
     publish(amqp, 5)
-    expect(page.locator("#live-state")).to_have_text(status, timeout=SLOW_MS)
-    expect(page.locator(f'[data-live="{key}"]')).to_have_text("5", timeout=SLOW_MS)
-    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text(status)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("5")
+    expect(page.locator("#live-state")).to_have_text("Live")
     assert f"Restarting {process}, which has not responded" in watched.server.log
     complaints.found[:] = [one for one in complaints.found if "net::ERR_" not in one and "WebSocket" not in one]
 
@@ -260,15 +265,15 @@ def test_open_page_shows_broker_outage_and_recovery(
     for page, path in ((fleet, "/"), (broker, "/brokers/1")):
         sign_in_page(page, watched.server)
         page.goto(watched.server.url + path)
-        expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+        expect(page.locator("#live-state")).to_have_text("Live")
         page.evaluate("window.loaded = 'once'")
     for switch in watched.switches:
         switch.off()
     # The row and the warning are not cells, so they are re-rendered.
-    expect(fleet.locator("tr.is-stale")).to_have_count(1, timeout=SLOW_MS)
+    expect(fleet.locator("tr.is-stale")).to_have_count(1)
     expect(fleet.locator('[data-live="b.1.state"]')).to_have_text("Unreachable")
-    expect(broker.locator("#late-causes")).to_contain_text("is not responding", timeout=SLOW_MS)
-    expect(broker.locator("#live-state")).to_have_text("Data is stale", timeout=SLOW_MS)
+    expect(broker.locator("#late-causes")).to_contain_text("is not responding")
+    expect(broker.locator("#live-state")).to_have_text("Data is stale")
     # On this page, only the warning is live.
     static = broker.context.new_page()
     static.goto(watched.server.url + "/brokers/1/policies")
@@ -276,10 +281,10 @@ def test_open_page_shows_broker_outage_and_recovery(
     expect(static.locator("[data-late]")).to_be_visible()
     for switch in watched.switches:
         switch.on()
-    expect(static.locator("[data-late]")).to_have_count(0, timeout=SLOW_MS)
-    expect(fleet.locator("tr.is-stale")).to_have_count(0, timeout=SLOW_MS)
-    expect(broker.locator("[data-late]")).to_have_count(0, timeout=SLOW_MS)
-    expect(broker.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    expect(static.locator("[data-late]")).to_have_count(0)
+    expect(fleet.locator("tr.is-stale")).to_have_count(0)
+    expect(broker.locator("[data-late]")).to_have_count(0)
+    expect(broker.locator("#live-state")).to_have_text("Live")
     assert {page.evaluate("window.loaded") for page in (fleet, broker)} == {"once"}
 
 
@@ -289,9 +294,9 @@ def test_signing_out_in_another_tab_shows_a_sign_in_prompt(
     context = new_context()
     page, other = context.new_page(), context.new_page()
     sign_in_page(page, watched.server)
-    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Live")
     other.goto(watched.server.url + "/settings/brokers")
     other.locator("form[action*='sign-out']").first.evaluate("(form) => form.submit()")
-    expect(page.locator('[data-live-notice="signed-out"]')).to_contain_text("Your session has ended", timeout=SLOW_MS)
+    expect(page.locator('[data-live-notice="signed-out"]')).to_contain_text("Your session has ended")
     page.locator('[data-live-notice="signed-out"] a').click()
     expect(page.locator("input[name=password]")).to_be_visible()

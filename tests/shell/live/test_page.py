@@ -255,7 +255,7 @@ def test_page_falls_back_to_polling_without_websockets(page: Page, bare_page: Sh
     bare_page(render_main("<p>Old</p>"))
     new = render_main("<p>New</p>")
     page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
-    expect(page.locator("#live-state")).to_have_text("Updated every 10 s", timeout=20_000)
+    expect(page.locator("#live-state")).to_have_text("Updated every 10 s")
     expect(page.locator("main > p")).to_have_text("New")
     expect(page.get_by_role("status")).to_contain_text("blocking WebSockets")
 

@@ -17,6 +17,7 @@ from tests.soak.conservation.topology import declare_topology, publish_messages
 from tests.soak.kills.messages import count_ready
 from tests.soak.kills.warren import ENDED, Warren
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 _WAIT_S = 180
 # Dead-lettering is asynchronous, so a fault counts only if it lasts this long.
@@ -235,7 +236,7 @@ class Run:
             self._application.connection.sleep(1)
 
     def _consume_until(self, is_done: Callable[[], bool], what: str, seconds: float = _WAIT_S) -> None:
-        end = time.monotonic() + seconds
+        end = time.monotonic() + scale_timeout(seconds)
         while not is_done():
             if time.monotonic() > end:
                 raise self._build_error([f"Not within {seconds} s: {what}."])

@@ -21,6 +21,7 @@ from tests.soak.durability.judge import verify_storage
 from tests.soak.durability.ledger import Ledger, PipeReader, send_to_parent
 from tests.soak.durability.life import KillableWorker
 from tests.support.servers.postgres import Postgres
+from tests.support.waiting import scale_timeout
 
 PHASES = ("append", "poll", "compact", "roll up")
 # Polls to preload for compaction and rollups, before the first batch of workers and each later one. Both exceed an
@@ -143,7 +144,7 @@ class KillTest:
             hit()
             before = len(self.ledger.committed)
             # A worker must recover from a database failure by itself.
-            end = time.monotonic() + 30
+            end = time.monotonic() + scale_timeout(30)
             while len(self.ledger.committed) == before and time.monotonic() < end and not ear.ended:
                 self._record_messages(ear, 0.1)
             if len(self.ledger.committed) == before:

@@ -11,6 +11,7 @@ from pika.exceptions import AMQPError
 
 from tests.soak.kills.messages import count_ready, parse_message_name
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 # A message's name, the replay that sent it, and its replay key.
 _Publication = tuple[str, str, str]
@@ -35,7 +36,7 @@ class TargetConsumer:
     def stop(self) -> Counter[str]:
         """Empty the queue, and return the counts by message name."""
         self._stopping.set()
-        self._run.result(120)
+        self._run.result(scale_timeout(120))
         return Counter(name for name, _, _ in self._received.elements())
 
     def _consume_until_stopped(self) -> None:

@@ -14,6 +14,7 @@ import pika
 from tests.soak.kills.count import PublishedMessage
 from tests.soak.kills.plan import Replay
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 # The default for quorum queues in 4.x.
 _DELIVERY_LIMIT = 20
@@ -60,7 +61,7 @@ def create_dead_letters(
             channel.basic_publish(queues.exchange, f"order.{message.name}", body.encode(), properties)
     if replay.death != "expired":
         _reject_messages(channel, queues, replay)
-    end = time.monotonic() + 30
+    end = time.monotonic() + scale_timeout(30)
     while (died := count_ready(channel, queues.dead) + count_ready(channel, queues.expired)) < replay.messages:
         assert time.monotonic() < end, f"Only {died} of {replay.messages} messages died."
         time.sleep(0.02)

@@ -31,6 +31,7 @@ from tests.soak.kills.plan import Kill, Plan, Replay
 from tests.soak.kills.warren import ENDED, Warren
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.waiting import scale_timeout
 
 # Time allowed for a replay to finish after the last kill.
 _ENDS_S = 300
@@ -178,13 +179,13 @@ class Round:
         return all(item["state"] in ENDED for case in self.cases for item in case.items.values())
 
     def _wait_for_end(self) -> None:
-        end = time.monotonic() + _ENDS_S
+        end = time.monotonic() + scale_timeout(_ENDS_S)
         while not self._advance_replays():
             if time.monotonic() > end:
                 for item in [item for case in self.cases for item in case.items.values() if item["state"] not in ENDED]:
                     self.stuck += 1
                     self._warren.try_once("POST", f"replays/{item['id']}/cancel")
-                end = time.monotonic() + _ENDS_S
+                end = time.monotonic() + scale_timeout(_ENDS_S)
             time.sleep(0.3)
 
     def _peek_and_archive(self, over: threading.Event) -> None:

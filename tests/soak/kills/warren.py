@@ -23,6 +23,7 @@ from cryptography.fernet import Fernet
 
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import (
     DashboardServer,
     _prepare_data_dir,
@@ -66,7 +67,7 @@ class Warren:
             self._database = psycopg.connect(database_url, autocommit=True)
         else:
             self._database = sqlite3.connect(
-                folder / DATABASE, timeout=60, isolation_level=None, check_same_thread=False
+                folder / DATABASE, timeout=scale_timeout(60), isolation_level=None, check_same_thread=False
             )
         self._database_lock = threading.Lock()
         self.log = ""
@@ -124,10 +125,12 @@ class Warren:
 
     def call_api(self, method: str, path: str, *, seconds: float = 300, **sent: Any) -> Any:
         """Call the API, retrying while Warren is unavailable. Raises RefusedError on an error response."""
-        end = time.monotonic() + seconds
+        end = time.monotonic() + scale_timeout(seconds)
         while True:
             try:
-                answer = self._api.request(method, f"{self._server.url}/api/v1/{path}", timeout=300, **sent)
+                answer = self._api.request(
+                    method, f"{self._server.url}/api/v1/{path}", timeout=scale_timeout(300), **sent
+                )
             except requests.RequestException:
                 if time.monotonic() > end:
                     raise
@@ -143,7 +146,9 @@ class Warren:
     def try_once(self, method: str, path: str, **sent: Any) -> int:
         """Call the API without retrying, and return the status code, or 0 if the request failed."""
         try:
-            return self._api.request(method, f"{self._server.url}/api/v1/{path}", timeout=100, **sent).status_code
+            return self._api.request(
+                method, f"{self._server.url}/api/v1/{path}", timeout=scale_timeout(100), **sent
+            ).status_code
         except requests.RequestException:
             return 0
 

@@ -8,6 +8,8 @@ import threading
 import pytest
 from django.db import connections
 
+from tests.support.waiting import scale_timeout
+
 
 class Hang:
     """A function that blocks until `release` is called. Call the code around it with `run`."""
@@ -21,7 +23,7 @@ class Hang:
     def __call__(self, *_, **__):
         self.calls += 1
         self._settled.set()
-        self._released.wait(600)
+        self._released.wait(scale_timeout(600))
 
     def run(self, function, *arguments):
         """Call a function on another thread, and wait until the function returns or hangs."""
@@ -36,12 +38,12 @@ class Hang:
 
         self._threads.append(threading.Thread(target=call))
         self._threads[-1].start()
-        assert settled.wait(120)
+        assert settled.wait(scale_timeout(120))
 
     def release(self):
         self._released.set()
         for thread in self._threads:
-            thread.join(120)
+            thread.join(scale_timeout(120))
 
 
 @pytest.fixture

@@ -13,6 +13,8 @@ from typing import NoReturn
 
 import pytest
 
+from tests.support.waiting import scale_timeout
+
 # A stage that skips a test with this prefix is incomplete.
 UNAVAILABLE = "Not available: "
 
@@ -55,7 +57,7 @@ def run_installer(program: str, *arguments: str | Path, cwd: Path | None = None,
         raise UnavailableError(f"{program} is not installed.")
     try:
         result = subprocess.run(
-            [program, *arguments], cwd=cwd, capture_output=True, text=True, timeout=seconds, check=False
+            [program, *arguments], cwd=cwd, capture_output=True, text=True, timeout=scale_timeout(seconds), check=False
         )
     except subprocess.TimeoutExpired:
         raise UnavailableError(f"{program} timed out.") from None

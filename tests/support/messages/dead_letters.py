@@ -20,7 +20,7 @@ from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.services import BrokerInput
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 
 def register_test_broker(broker: TestBroker, name: str = "") -> Broker:
@@ -97,7 +97,7 @@ class Shop:
             yield method, properties, body
 
     def _get(self, queue: str) -> tuple[Any, pika.BasicProperties, bytes]:
-        end = time.monotonic() + 20
+        end = time.monotonic() + scale_timeout(20)
         while time.monotonic() < end:
             found = self.channel.basic_get(queue)
             if found[0] is not None:
@@ -154,7 +154,7 @@ class RejectingConsumer:
 
     def __exit__(self, *_: object) -> None:
         self._over.set()
-        self._thread.join(10)
+        self._thread.join(scale_timeout(10))
 
 
 # Pairs of a source queue and its consumer's error.

@@ -12,7 +12,7 @@ from django.db import connections
 from brokers.messages.replay.replay_outcome import get_replay_result
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.replay.watch.follow_up import run_due_checks
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 
 class Application:
@@ -50,7 +50,7 @@ class Application:
 
     def __exit__(self, *_):
         self._stopping.set()
-        self._thread.join(30)
+        self._thread.join(scale_timeout(30))
 
 
 @contextmanager

@@ -23,6 +23,7 @@ from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.dead_letters.deaths import get_delivery_count
 from brokers.rabbitmq.endpoint import Endpoint
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 
 @dataclass
@@ -63,7 +64,7 @@ def receive_unacked(connection: Connection, queue: str, count: int) -> tuple[Cha
     channel = connection.channel()
     channel.set_prefetch(count)
     consumer = channel.consume(queue.encode())
-    end = time.monotonic() + 30
+    end = time.monotonic() + scale_timeout(30)
     while len(channel.deliveries) < count and time.monotonic() < end:
         connection.process_events(0.2)
     channel.cancel_consumer(consumer)

@@ -14,7 +14,7 @@ from tests.support.messages.peeks import build_amqp_address, declare_and_fill, s
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.node import read_node
 from tests.support.rabbitmq.versions import install_rabbitmq
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 
 def fill_queue(broker: TestBroker, vhost: str, queue: str, kind: str, sizes: list[int]) -> None:
@@ -57,7 +57,7 @@ class NodeMemory:
     def fetch_node(self) -> dict:
         broker = self._broker
         return requests.get(
-            f"{broker.management}/api/nodes", auth=(broker.username, broker.password), timeout=30
+            f"{broker.management}/api/nodes", auth=(broker.username, broker.password), timeout=scale_timeout(30)
         ).json()[0]
 
     def read_used(self) -> int:
@@ -101,7 +101,7 @@ class NodeMemory:
             cwd=self._folder,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=scale_timeout(120),
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr

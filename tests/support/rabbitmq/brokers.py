@@ -34,7 +34,7 @@ from tests.support.installs.downloads import file_lock
 from tests.support.rabbitmq import production_profile
 from tests.support.rabbitmq.node import read_node, start_node
 from tests.support.rabbitmq.versions import find_system_version, list_selected_versions, parse_version
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 RUN_DIR = "WARREN_TEST_RUN_DIR"
 _SOURCE = "WARREN_TEST_SOURCE"
@@ -95,7 +95,7 @@ class TestBroker:
                 f"{self.management}/api/{path}",
                 auth=(self.username, self.password),
                 json=body,
-                timeout=30,
+                timeout=scale_timeout(30),
             )
             # RabbitMQ can return 500 while another test is deleting a vhost.
             if method != "GET" or answer.status_code != 500:
@@ -193,6 +193,11 @@ def list_broker_versions() -> list[str]:
     return [str(one["version"]) for one in _load_configured_brokers()]
 
 
+def list_version_params() -> list[Any]:
+    """Return a pytest parameter for each version, with the marker that selects it for that version's stage."""
+    return [pytest.param(one, marks=pytest.mark.version(number=one)) for one in list_broker_versions()]
+
+
 def choose_source() -> str:
     """Choose the session's broker source, and store it in the environment for the workers."""
     if list_selected_versions():
@@ -274,7 +279,10 @@ def _is_docker_available() -> bool:
     if shutil.which("docker") is None:
         return False
     try:
-        return subprocess.run(["docker", "info"], capture_output=True, timeout=10, check=False).returncode == 0
+        return (
+            subprocess.run(["docker", "info"], capture_output=True, timeout=scale_timeout(10), check=False).returncode
+            == 0
+        )
     except subprocess.TimeoutExpired:
         return False
 
@@ -352,7 +360,7 @@ def _ensure_docker_broker(folder: Path, version: str) -> TestBroker:
         "guest",
         "guest",
     )
-    end = time.monotonic() + 120
+    end = time.monotonic() + scale_timeout(120)
     while True:
         try:
             broker.api("GET", "overview")

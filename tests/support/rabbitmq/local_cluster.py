@@ -19,6 +19,7 @@ import requests
 from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ, find_rabbitmq_server_executable
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.versions import Installation, install_rabbitmq
+from tests.support.waiting import scale_timeout
 
 
 class _Node(LocalRabbitMQ):
@@ -143,7 +144,7 @@ class LocalCluster:
             cwd=self.folder,
             capture_output=True,
             text=True,
-            timeout=300,
+            timeout=scale_timeout(300),
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr
@@ -157,11 +158,13 @@ class LocalCluster:
     def _wait_for_nodes(self, nodes: int, newest: _Node) -> None:
         """Wait until the first node's management API lists `nodes` running nodes."""
         one = self.nodes[0]
-        end = time.monotonic() + 300
+        end = time.monotonic() + scale_timeout(300)
         while True:
             assert newest.is_running(), f"A node ended while it started:\n{newest.read_output_tail()}"
             try:
-                told = requests.get(f"{one.management}/api/nodes", auth=(one.username, one.password), timeout=5)
+                told = requests.get(
+                    f"{one.management}/api/nodes", auth=(one.username, one.password), timeout=scale_timeout(5)
+                )
                 if told.ok and sum(bool(node.get("running")) for node in told.json()) == nodes:
                     return
             except requests.RequestException:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ
 from tests.support.rabbitmq.versions import install_rabbitmq
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 _ROOT = Path(__file__).resolve().parents[3]
 
@@ -69,5 +69,5 @@ def evaluate_on_node(folder: Path, version: str, program: str) -> str:
     environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
     command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
     return subprocess.check_output(
-        command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=300, text=True
+        command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=scale_timeout(300), text=True
     )

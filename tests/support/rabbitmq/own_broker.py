@@ -16,6 +16,7 @@ from tests.support.rabbitmq.brokers import ProductionBroker, TestBroker, as_prod
 from tests.support.rabbitmq.node import read_node, start_node
 from tests.support.rabbitmq.production_profile import build_node_options
 from tests.support.rabbitmq.versions import VERSIONS, list_selected_versions
+from tests.support.waiting import scale_timeout
 
 
 class OwnBroker:
@@ -62,7 +63,7 @@ class OwnBroker:
         if self._keeper is not None:
             if self._keeper.poll() is None:
                 self._keeper.send_signal(number)
-            self._keeper.wait(15)
+            self._keeper.wait(scale_timeout(15))
             self._keeper = None
 
 

@@ -24,6 +24,7 @@ import pytest
 
 from dashboard.install.supervisor.portability import request_signal_on_parent_exit
 from tests.support.installs.downloads import skip_unavailable
+from tests.support.waiting import scale_timeout
 
 OWNER = "warren"
 _PORT = 5432  # names the socket; nothing listens on the network
@@ -74,7 +75,7 @@ class Postgres:
 
     def wait(self, seconds: float = 60) -> None:
         """Wait until the server accepts queries, including after crash recovery. Raises AssertionError."""
-        end = time.monotonic() + seconds
+        end = time.monotonic() + scale_timeout(seconds)
         while True:
             try:
                 self._execute_as_admin("SELECT 1")
@@ -137,7 +138,7 @@ class Postgres:
         """Send SIGKILL to the postmaster, and wait until its children have exited too."""
         if self._server is not None:
             self._server.kill()
-            self._server.wait(15)
+            self._server.wait(scale_timeout(15))
             _wait_for_group(self._server.pid)
             self._server = None
 
@@ -147,10 +148,10 @@ class Postgres:
             if self._server.poll() is None:
                 self._server.send_signal(signal.SIGINT)  # "fast" shutdown, which disconnects clients
             try:
-                self._server.wait(20)
+                self._server.wait(scale_timeout(20))
             except subprocess.TimeoutExpired:
                 self._server.send_signal(signal.SIGQUIT)
-                self._server.wait(20)
+                self._server.wait(scale_timeout(20))
             self._server = None
 
     def remove(self) -> None:
@@ -235,7 +236,7 @@ def _exit_with_parent(parent: int) -> None:
 
 
 def _wait_for_group(group: int, seconds: float = 20) -> None:
-    end = time.monotonic() + seconds
+    end = time.monotonic() + scale_timeout(seconds)
     while time.monotonic() < end:
         try:
             os.killpg(group, 0)

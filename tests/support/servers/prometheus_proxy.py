@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+from tests.support.waiting import scale_timeout
+
 _HOP = {"connection", "transfer-encoding", "content-length", "host"}
 
 
@@ -58,12 +60,12 @@ class _Handler(BaseHTTPRequestHandler):
         families = self.server.slow_families
         if "/detailed" in self.path and (not families or any(family in self.path for family in families)):
             time.sleep(self.server.delay_s)
-            self.server.released.wait(30)
+            self.server.released.wait(scale_timeout(30))
         sent = {name: value for name, value in self.headers.items() if name.lower() not in {*_HOP, "authorization"}}
         try:
             with urllib.request.urlopen(
                 urllib.request.Request(self.server.target + self.path, headers=sent),
-                timeout=20,
+                timeout=scale_timeout(20),
             ) as answer:
                 told, body = dict(answer.headers), answer.read()
                 self._send_response(answer.status, told, body)
@@ -97,4 +99,4 @@ def run_prometheus_proxy(
     finally:
         server.shutdown()
         server.server_close()
-        thread.join(5)
+        thread.join(scale_timeout(5))

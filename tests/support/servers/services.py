@@ -19,6 +19,7 @@ import redis
 from tests.support.installs.downloads import skip_unavailable
 from tests.support.servers.certificates import make_certificate
 from tests.support.servers.postgres import OWNER, Postgres
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import DashboardServer, free_port, start_dashboard
 
 MASTER = "Warren-Main"
@@ -46,7 +47,7 @@ def _run_service(program: str, config: str, port: int, *flags: str, **options: A
         with (folder / "log").open("wb") as log:
             process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, **options)
         try:
-            end = time.monotonic() + 60
+            end = time.monotonic() + scale_timeout(60)
             while not _is_listening(port):
                 assert process.poll() is None, (folder / "log").read_text()
                 assert time.monotonic() < end, f"{program} didn't start."

@@ -25,6 +25,7 @@ from playwright.sync_api import (
 )
 
 from tests.support.installs.downloads import skip_unavailable
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import ADMIN, DashboardServer
 
 # The headless shell, which Playwright also prefers, doesn't spend CPU time on a browser window for every context.
@@ -41,8 +42,8 @@ _ARGUMENTS = [
 ]
 # htmx logs both when newer input cancels a request (hx-sync). A request that fails also logs sendError or timeout.
 _CANCELED_REQUEST = ("htmx:afterRequest", "htmx:sendAbort")
-# Playwright's default of five seconds is too short on a busy machine.
-expect.set_options(timeout=30_000)
+TIMEOUT_MS = scale_timeout(60) * 1000
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 @dataclass
@@ -124,9 +125,7 @@ def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callabl
         # Without a GPU, the endless animations of the live indicator and of loading charts take CPU time from the page.
         defaults = {"viewport": {"width": 1280, "height": 800}, "reduced_motion": "reduce"}
         context = browser.new_context(**defaults | options)
-        context.set_default_timeout(30_000)
-        # The first page with charts is slow if several tests share two cores.
-        context.set_default_navigation_timeout(60_000)
+        context.set_default_timeout(TIMEOUT_MS)
         context.on("page", complaints.watch)
         made.append(context)
         return context
@@ -172,7 +171,7 @@ def sign_in_page(page: Page, server: DashboardServer, username: str = ADMIN, pas
 
 def wait_for_dead_letter_queue(page: Page, messages_url: str) -> None:
     """Wait until Warren recognizes a queue as a dead-letter queue, which requires its definition."""
-    end = time.monotonic() + 120
+    end = time.monotonic() + scale_timeout(120)
     while "badge--dead" not in page.request.get(messages_url).text():
         assert time.monotonic() < end, f"Warren does not know {messages_url} as a dead-letter queue."
         time.sleep(0.25)

@@ -27,6 +27,7 @@ import requests
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.installs.downloads import file_lock
 from tests.support.rabbitmq.brokers import RUN_DIR, TestBroker
+from tests.support.waiting import scale_timeout
 
 _ROOT = Path(__file__).resolve().parents[3]
 ADMIN = "admin"
@@ -63,7 +64,7 @@ class DashboardServer:
             capture_output=True,
             text=True,
             input=input_text,
-            timeout=seconds,
+            timeout=scale_timeout(seconds),
             check=False,
         )
         assert done.returncode == 0, f"manage.py {' '.join(arguments)}: {done.stdout}{done.stderr}"
@@ -90,10 +91,10 @@ class DashboardServer:
 
     def wait_for(self, path: str = "/healthz", seconds: float = 300) -> None:
         """Wait until a path returns 200. Raises AssertionError with the log on timeout or exit."""
-        end = time.monotonic() + seconds
+        end = time.monotonic() + scale_timeout(seconds)
         while True:
             try:
-                if requests.get(self.url + path, timeout=5).status_code == 200:
+                if requests.get(self.url + path, timeout=scale_timeout(5)).status_code == 200:
                     return
             except requests.RequestException:
                 pass
@@ -106,12 +107,12 @@ class DashboardServer:
         if self.process.poll() is None:
             self.process.send_signal(number)
         try:
-            code = self.process.wait(seconds)
+            code = self.process.wait(scale_timeout(seconds))
         except subprocess.TimeoutExpired:
             self.process.kill()
             raise
         if self.reader is not None:
-            self.reader.join(10)
+            self.reader.join(scale_timeout(10))
         return code
 
 
@@ -182,7 +183,7 @@ def free_port() -> int:
 def sign_in(server: DashboardServer, username: str = ADMIN, password: str | None = None) -> requests.Session:
     """Sign in through the form, and return the session with its cookies."""
     session = _create_session()
-    page = session.get(server.url + "/", timeout=60)
+    page = session.get(server.url + "/", timeout=scale_timeout(60))
     found = re.search(r'name="csrfmiddlewaretoken" value="([^"]+)"', page.text)
     assert found, page.text[:2000]
     answer = session.post(
@@ -193,7 +194,7 @@ def sign_in(server: DashboardServer, username: str = ADMIN, password: str | None
             "csrfmiddlewaretoken": found.group(1),
         },
         headers={"Referer": page.url},
-        timeout=60,
+        timeout=scale_timeout(60),
     )
     assert answer.ok, answer.text[:2000]
     assert any(cookie.name.endswith("sessionid") for cookie in session.cookies), answer.text[:2000]

@@ -10,7 +10,7 @@ from typing import Any
 
 from brokers.core.clock import now_ms
 from brokers.polling.state import BrokerState, Condition, PollStatusInputs, determine_broker_state
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 _FACTS = """
     SELECT broker.name, broker.paused, max(broker.cadence_s * 1000, poll.cadence_ms) AS cadence_ms,
@@ -56,6 +56,8 @@ def wait_for_condition(data_dir: Path, name: str, wanted: Condition, seconds: fl
 
 @contextmanager
 def _open_database(data_dir: Path) -> Iterator[Any]:
-    with closing(sqlite3.connect(f"file:{data_dir / 'warren.sqlite3'}?mode=ro", uri=True, timeout=20)) as database:
+    with closing(
+        sqlite3.connect(f"file:{data_dir / 'warren.sqlite3'}?mode=ro", uri=True, timeout=scale_timeout(20))
+    ) as database:
         database.row_factory = sqlite3.Row
         yield database

@@ -28,6 +28,7 @@ from tests.brokers.metrics.series.histories import (
     walk,
 )
 from tests.support.builders import make_broker
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
@@ -82,7 +83,7 @@ def test_concurrent_maintenance_preserves_history(monkeypatch: pytest.MonkeyPatc
 
     def work() -> None:
         try:
-            together.wait(timeout=30)
+            together.wait(timeout=scale_timeout(30))
             for _ in range(3):
                 upkeep.maintain_history(written.broker.id, seconds=600)
         except BaseException as error:  # noqa: BLE001 # told by the test's own thread
@@ -95,7 +96,7 @@ def test_concurrent_maintenance_preserves_history(monkeypatch: pytest.MonkeyPatc
     for worker in workers:
         worker.start()
     for worker in workers:
-        worker.join(timeout=120)
+        worker.join(timeout=scale_timeout(120))
     assert failures == []
     upkeep.maintain_history(written.broker.id, seconds=600)
     assert samples_stored(written.broker.id) == sorted(written.polls)

@@ -21,7 +21,7 @@ from tests.soak.conservation.network import Hold
 from tests.soak.conservation.storage.operations import OPERATIONS, Collect, DeleteFromArchive, Operation
 from tests.soak.conservation.storage.site import Site
 from tests.soak.conservation.storage.user import WAIT_S
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 _DISK_FULL = re.compile(r"Job \d+ is waiting for the database: .*(disk is full|No space left on device)")
 _FULL_S = 5
@@ -100,7 +100,7 @@ def _start_and_freeze(site: Site, operations: list[Operation], worker: psutil.Pr
         operation.start()
         if operation.uses_broker:
             assert site.network.holds[operation.vhost].is_reached.wait(WAIT_S), "Nothing was acked or published."
-        end = time.monotonic() + 30
+        end = time.monotonic() + scale_timeout(30)
         while not operation.is_partly_done():
             assert time.monotonic() < end, "The operation was never seen partly done."
             time.sleep(0.003)
@@ -123,7 +123,7 @@ def _release(site: Site, worker: psutil.Process, *, disconnects: bool = False) -
 
 def _kill_worker(site: Site, worker: psutil.Process) -> None:
     worker.kill()
-    worker.wait(30)
+    worker.wait(scale_timeout(30))
     _release(site, worker, disconnects=True)
 
 
