@@ -27,7 +27,7 @@ HAS_CHROMIUM := [ -n "$${WARREN_TEST_CHROMIUM:-}" ] || \
 PYTEST_ARGS ?=
 # More workers than a small machine has cores, because tests spend much of their time waiting.
 WORKERS ?= 3
-# The stages to run: make release-check STAGES="messages soak"
+# The stages to run: make release-check STAGES="messages tap"
 STAGES ?=
 # Extra arguments for the benchmarks: make bench BENCH_ARGS="--list"
 BENCH_ARGS ?=
@@ -38,7 +38,7 @@ QUICK_LINTERS := lint-style lint-imports lint-markup
 LINTERS := $(QUICK_LINTERS) lint-types
 
 .PHONY: help setup runtime run demo test test-quick test-needs test-bytecode test-database gate gate-needs release-check
-.PHONY: lint $(LINTERS) docs reference bench scorecard screenshots lock clean
+.PHONY: soak lint $(LINTERS) docs reference bench scorecard screenshots lock clean
 
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -76,9 +76,13 @@ STAGE_NEEDS := setup $(if $(filter --list,$(STAGES)),,gate-needs)
 gate: $(STAGE_NEEDS) ## Run the CI gate; the same as .ci/run
 	@$(BIN)/python -m tests.checks gate $(STAGES)
 
-release-check: $(STAGE_NEEDS) ## Run the tests that .ci/run leaves out; STAGES=--list shows the stages
+release-check: $(STAGE_NEEDS) ## Check this commit for a release, or resume its check; STAGES=--list shows the stages
 	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional strace gcc python3-dev)
 	@$(BIN)/python -m tests.checks release $(STAGES)
+
+soak: $(STAGE_NEEDS) ## Run the tests that mostly wait, such as the live scorecards
+	@$(if $(filter --list,$(STAGES)),,$(INSTALL) --optional gcc python3-dev)
+	@$(BIN)/python -m tests.checks soak $(STAGES)
 
 test-needs:
 	@[ -n "$${WARREN_TEST_BROKERS:-}$${WARREN_TEST_RABBITMQ:-}" ] || $(HAS_RABBITMQ) || $(INSTALL) --optional rabbitmq-server

@@ -60,4 +60,5 @@ def _run_go(folder: Path) -> None:
 
 
 def _install_packages(*names: str) -> None:
-    subprocess.run(["bash", ".ci/install-packages", *names], cwd=ROOT, check=True)
+    # Stages run side by side, but only one process at a time can install packages.
+    subprocess.run(["flock", ".ci", "bash", ".ci/install-packages", *names], cwd=ROOT, check=True)

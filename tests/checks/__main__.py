@@ -1,41 +1,77 @@
-"""Runs the CI gate (.ci/run) or the release check (make release-check)."""
+"""Runs the CI gate (.ci/run), the release check (make release-check) or the soak tests (make soak)."""
 
 from __future__ import annotations
 
 import argparse
-import shutil
+import fcntl
+import signal
 import sys
-import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
-from tests.checks.runner import BUDGET_MINUTES, run_stages
-from tests.checks.stages import GATE, RELEASE, ROOT
+from tests.checks.results import UNCOMMITTED, Result, find_commit, measure_total_time, print_table
+from tests.checks.runner import run_stages
+from tests.checks.stages import ROOT, SUITES, Stage
 
-SUITES = {"gate": GATE, "release": RELEASE}
+_BUDGET_MINUTES = {"gate": 20, "release": 150}
 
 
-def main(argv: list[str] | None = None) -> int:
+def main(argv: list[str] | None = None, suites: Mapping[str, Sequence[Stage]] = SUITES, checkout: Path = ROOT) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.checks", description=__doc__)
-    parser.add_argument("suite", choices=SUITES)
-    parser.add_argument("stages", nargs="*", default=[], metavar="STAGE", help="default: all stages")
+    parser.add_argument("suite", choices=suites)
+    parser.add_argument("stages", nargs="*", default=[], metavar="STAGE", help="run these, even if they have a result")
+    parser.add_argument("--skip", action="append", default=[], metavar="STAGE", help="leave out a stage")
     parser.add_argument("--list", action="store_true", help="list the stages instead of running them")
     arguments = parser.parse_intermixed_args(argv)
-    stages = {stage.name: stage for stage in SUITES[arguments.suite]}
-    if unknown := [name for name in arguments.stages if name not in stages]:
+    stages = {stage.name: stage for stage in suites[arguments.suite]}
+    if unknown := [name for name in (*arguments.stages, *arguments.skip) if name not in stages]:
         parser.exit(2, f"Unknown stage: {', '.join(unknown)}. Choose from: {', '.join(stages)}.\n")
-    selected = [stages[name] for name in arguments.stages or stages]
+    selected = [stages[name] for name in dict.fromkeys(arguments.stages or stages) if name not in arguments.skip]
+    if not selected:
+        parser.exit(2, "All selected stages are skipped.\n")
     if arguments.list:
         for stage in selected:
-            versions = f"RabbitMQ {', '.join(stage.versions)}" if stage.versions else "No broker"
-            print(f"{stage.name:<14} {versions:<19} {stage.description}")
+            print(f"{stage.name:<22} {', '.join(stage.versions) or 'No broker':<15} {stage.description}")
         return 0
-    if not shutil.which("micromamba"):
-        print("Warning: stages that download RabbitMQ will fail. Install micromamba: https://mamba.readthedocs.io/")
-    started = time.monotonic()
-    passed = run_stages(selected, ROOT / "var" / "checks")
-    if arguments.suite == "gate" and time.monotonic() - started > BUDGET_MINUTES * 60:
-        print(f"Warning: the gate took over {BUDGET_MINUTES} minutes. Mark the most expensive tests as slow.")
-    return 0 if passed else 1
+    results = _run_suite(arguments.suite, selected, checkout, resume=not arguments.stages)
+    if len(selected) < len(stages):
+        print(f"This table has {len(selected)} of {len(stages)} stages.")
+    if (budget := _BUDGET_MINUTES.get(arguments.suite)) and measure_total_time(results) > budget * 60:
+        print(f"Warning: the stages took longer than their budget of {budget} minutes.")
+    return 0 if all(result.status == "passed" for result in results) else 1
+
+
+def _run_suite(suite: str, stages: Sequence[Stage], checkout: Path, *, resume: bool) -> list[Result]:
+    commit = find_commit(checkout)
+    folder = checkout / "var" / "checks" / suite / commit
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f"Another run is writing to {folder}. Wait for it to finish.")
+        print(f"Logs and results: {folder}")
+        if suite == "gate" or commit == UNCOMMITTED:
+            for file in folder.glob("*.json"):
+                file.unlink()
+        if suite != "gate" and commit == UNCOMMITTED:
+            print("The files don't match a commit, so this run can't be resumed.")
+        # Running a failed stage again without being asked would hide a flaky test.
+        done = [stage for stage in stages if resume and Result.load(folder, stage.name).status in {"passed", "FAILED"}]
+        if done:
+            print(f"{len(done)} of {len(stages)} stages already have a result. To run one again, name it in STAGES.")
+        # The gate's results are never reused, so its files may change while it runs.
+        run_stages(
+            [stage for stage in stages if stage not in done],
+            checkout,
+            UNCOMMITTED if suite == "gate" else commit,
+            folder,
+        )
+    results = [Result.load(folder, stage.name) for stage in stages]
+    print_table(results, commit)
+    return results
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     sys.exit(main())

@@ -19,6 +19,7 @@ def main(version: str, *make_arguments: str) -> int:
         f"PYTHON={prefix}/bin/python",
         f"VENV={prefix}/warren-venv",
         "PYTEST_ARGS=-m 'not slow'",
+        "WORKERS=0",
         *make_arguments,
     )
     command = ("make", "--no-print-directory", "--jobs=1", "setup", "test-quick", *variables)

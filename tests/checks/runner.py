@@ -1,146 +1,151 @@
-"""Runs stages, and reports on each of them even if an earlier one failed."""
+"""Runs stages side by side while the machine has idle CPU time, and records each result."""
 
 from __future__ import annotations
 
 import os
 import shlex
+import signal
 import subprocess
 import time
-from collections import Counter
+from collections import deque
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
-from functools import partial
-from itertools import groupby
+from contextlib import suppress
 from pathlib import Path
+from statistics import mean
 from xml.etree import ElementTree as ET
 
-from tests.checks.stages import ROOT, Stage
-from tests.support.installs.downloads import UNAVAILABLE, UnavailableError
-from tests.support.rabbitmq.versions import install_rabbitmq, parse_version
+import psutil
 
-BUDGET_MINUTES = 20
-_CONCURRENT_STAGES = 3
+from dashboard.install.supervisor.portability import request_signal_on_parent_exit
+from tests.checks.results import UNCOMMITTED, Result, find_commit, format_time
+from tests.checks.stages import Stage
+from tests.support.installs.downloads import UnavailableError
+from tests.support.rabbitmq.versions import install_rabbitmq
 
-
-@dataclass
-class Result:
-    """A stage's outcome. `releases` are the RabbitMQ releases that it ran on, such as `4.3.6`."""
-
-    name: str
-    status: str = "NOT RUN"
-    seconds: float = 0
-    counts: Counter[str] = field(default_factory=Counter)
-    notes: list[str] = field(default_factory=list)
-    releases: list[str] = field(default_factory=list)
+_MIN_STAGES = 3
+# A stage with a cluster, Warren and Chromium uses about 2 GB.
+_MAX_STAGES = min(3 * (os.cpu_count() or 1), psutil.virtual_memory().total // 2**31)
+# Another stage starts if the CPUs were less busy than this for 20 seconds.
+_BUSY_PERCENT = 85
+_POLL_S = 0.25
+_SAMPLES = 80
 
 
-def run_stages(stages: Sequence[Stage], reports: Path) -> bool:
-    """Print a summary, and return whether every stage passed on all its versions. JUnit files go into `reports`."""
-    reports.mkdir(parents=True, exist_ok=True)
-    results, unavailable = [Result(stage.name) for stage in stages], {}
-    started = time.monotonic()
-    try:
-        for concurrent, group in groupby(zip(stages, results, strict=True), lambda pair: pair[0].concurrent):
-            with ThreadPoolExecutor(_CONCURRENT_STAGES if concurrent else 1) as pool:
-                # An interrupt cancels the stages that haven't started.
-                list(pool.map(lambda pair: _run_and_report(*pair, reports, unavailable), group))
-    except KeyboardInterrupt:
-        print("\nInterrupted.")
-    _print_summary(results, unavailable, time.monotonic() - started)
-    return all(result.status == "passed" for result in results)
+class _Run:
+    """A started stage. Its output goes to a log, unless it runs alone."""
 
+    def __init__(self, stage: Stage, checkout: Path, folder: Path) -> None:
+        earlier = Result.load(folder, stage.name)
+        failures = earlier.earlier_failures + (earlier.status == "FAILED")
+        self.stage = stage
+        self.result = Result(stage.name, started_at=time.time(), earlier_failures=failures)
+        self.process: subprocess.Popen[bytes] | None = None
+        self._report, self._log = folder / f"{stage.name}.xml", folder / f"{stage.name}.log"
+        self._report.unlink(missing_ok=True)
+        print(f"=== {stage.name}: {stage.description}", flush=True)
+        try:
+            self._releases = [install_rabbitmq(version).release for version in stage.versions]
+            self._start(checkout)
+        except UnavailableError as error:
+            self.result.notes.append(f"RabbitMQ {' or '.join(stage.versions)} is not available: {error}")
+        except OSError as error:
+            self.result.notes.append(str(error))
 
-def _run_and_report(stage: Stage, result: Result, reports: Path, unavailable: dict[str, str]) -> None:
-    print(f"\n=== {stage.name}: {stage.description}", flush=True)
-    started = time.monotonic()
-    try:
-        _run_stage(stage, result, reports / f"{stage.name}.xml", unavailable)
-    except (OSError, ET.ParseError) as error:
-        result.status = "FAILED"
-        result.notes.append(f"{type(error).__name__}: {error}")
-    result.seconds = time.monotonic() - started
-    print(f"=== {stage.name}: {result.status} in {_format_time(result.seconds)}", flush=True)
+    def _start(self, checkout: Path) -> None:
+        environment = {
+            **os.environ,
+            **self.stage.environment,
+            "WARREN_TEST_RABBITMQ": " ".join(self.stage.versions),
+            "PYTEST_ADDOPTS": shlex.quote(f"--junitxml={self._report}"),
+        }
+        with self._log.open("wb") as log:
+            self.process = subprocess.Popen(
+                self.stage.command,
+                cwd=checkout,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=None if self.stage.runs_alone else log,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+                preexec_fn=_prepare_signals,  # noqa: PLW1509 - the runner has one thread
+            )
 
+    def has_ended(self) -> bool:
+        return self.process is None or self.process.poll() is not None
 
-def _run_command(stage: Stage, environment: dict[str, str], log: Path) -> int:
-    """Return the exit status. A concurrent stage's output goes to `log`, and is printed in one piece."""
-    run = partial(subprocess.run, stage.command, cwd=ROOT, env=environment, check=False)
-    if not stage.concurrent:
-        return run().returncode
-    with log.open("wb") as output:
-        code = run(stdout=output, stderr=output).returncode
-    print(f"\n=== {stage.name}: output\n{log.read_text(errors='replace')}", end="", flush=True)
-    return code
+    def finish(self) -> None:
+        result = self.result
+        result.seconds = time.time() - result.started_at
+        if self.process is not None:
+            result.status = self._read_status(self.process.returncode)
+            result.releases = self._releases if result.counts.get("passed") else []
+        if result.status == "FAILED":
+            print(self._log.read_text(errors="replace"), end="")
+        print(f"=== {result.name}: {result.status} in {format_time(result.seconds)}", flush=True)
 
-
-def _run_stage(stage: Stage, result: Result, report: Path, unavailable: dict[str, str]) -> None:
-    report.unlink(missing_ok=True)
-    releases = _install_versions(stage.versions, unavailable)
-    if stage.versions and not releases:
-        return
-    environment = {
-        **os.environ,
-        **stage.environment,
-        "WARREN_TEST_RABBITMQ": " ".join(releases),
-        "PYTEST_ADDOPTS": shlex.quote(f"--junitxml={report}"),
-    }
-    code = _run_command(stage, environment, report.with_suffix(".log"))
-    result.status = "FAILED" if code else "passed" if len(releases) == len(stage.versions) else "INCOMPLETE"
-    if report.exists():
-        _read_report(report, result)
-    if result.counts["passed"]:
-        result.releases = list(releases.values())
-    elif not code and stage.has_tests:
-        result.status = "NOT RUN"  # Every test was skipped.
-
-
-def _install_versions(versions: Sequence[str], unavailable: dict[str, str]) -> dict[str, str]:
-    """Return the release of each version that can be installed. Add the others to `unavailable`, with the reason."""
-    releases = {}
-    for version in versions:
-        if version not in unavailable:
+    def _read_status(self, exit_status: int) -> str:
+        if self.stage.has_tests:
             try:
-                releases[version] = install_rabbitmq(version).release
-            except UnavailableError as error:
-                unavailable[version] = str(error)
-                print(f"RabbitMQ {version} is not available: {error}", flush=True)
-    return releases
+                self.result.read_junit_report(self._report)
+            except (OSError, ET.ParseError) as error:
+                self.result.notes.append(f"Can't read the test report: {error}")
+                return "FAILED"
+        if exit_status:
+            return "FAILED"
+        if self.stage.has_tests and not self.result.counts["passed"]:
+            return "NOT RUN"
+        # Without a failure, the notes name missing programs.
+        return "INCOMPLETE" if self.result.notes else "passed"
 
 
-def _read_report(report: Path, result: Result) -> None:
-    for case in ET.parse(report).iter("testcase"):
-        tags = {child.tag for child in case}
-        outcome = "failed" if tags & {"failure", "error"} else "skipped" if "skipped" in tags else "passed"
-        result.counts[outcome] += 1
-        if outcome == "failed":
-            result.notes.append(f"{case.get('classname')} {case.get('name')}".strip())
-        elif outcome == "skipped" and (reason := case.find("skipped").get("message", "")).startswith(UNAVAILABLE):
-            result.notes.append(reason)
-            if result.status == "passed":
-                result.status = "INCOMPLETE"
+def run_stages(stages: Sequence[Stage], checkout: Path, commit: str, folder: Path) -> None:
+    """Start the stages in order, even after a failure. Results, logs and JUnit reports go into `folder`.
+
+    An interrupted stage leaves no result.
+    """
+    waiting = deque(stages)
+    running: list[_Run] = []
+    cpu_percents: deque[float] = deque(maxlen=_SAMPLES)
+    try:
+        while waiting or running:
+            while waiting and _can_start(waiting[0], running, cpu_percents):
+                running.append(_Run(waiting.popleft(), checkout, folder))
+                cpu_percents.clear()
+            cpu_percents.append(psutil.cpu_percent(_POLL_S))
+            for run in [run for run in running if run.has_ended()]:
+                running.remove(run)
+                run.finish()
+                if commit not in {UNCOMMITTED, find_commit(checkout)}:
+                    print(f"Stopped, because the files no longer match commit {commit}. See `git status`.")
+                    return
+                run.result.save(folder)
+    except KeyboardInterrupt:
+        print("\nInterrupted. Waiting for the running stages to stop.", flush=True)
+    finally:
+        _stop_processes([run.process for run in running if run.process])
 
 
-def _print_summary(results: Sequence[Result], unavailable: dict[str, str], seconds: float) -> None:
-    print("\n=== Summary")
-    for result in results:
-        line = f"{result.name:<14} {result.status:<10} {_format_time(result.seconds):>6}"
-        warning = f" (over {BUDGET_MINUTES} minutes: split this stage)" if result.seconds > BUDGET_MINUTES * 60 else ""
-        print(f"{line}  {_format_counts(result.counts)}{warning}")
-        for note in dict.fromkeys(result.notes):
-            print(f"    {note}")
-    tested = sorted({release for result in results for release in result.releases}, key=parse_version)
-    print(f"RabbitMQ tested: {', '.join(tested) or 'none'}")
-    print(f"RabbitMQ not available: {', '.join(unavailable) or 'none'}")
-    for version, reason in unavailable.items():
-        print(f"    {version}: {reason}")
-    print(f"Time: {_format_time(seconds)}")
-    print(f"Total: {_format_counts(sum((result.counts for result in results), Counter()))}")
+def _can_start(stage: Stage, running: Sequence[_Run], cpu_percents: Sequence[float]) -> bool:
+    if stage.runs_alone or any(run.stage.runs_alone for run in running):
+        return not running
+    has_idle_time = len(cpu_percents) == _SAMPLES and mean(cpu_percents) < _BUSY_PERCENT
+    return len(running) < _MIN_STAGES or (has_idle_time and len(running) < _MAX_STAGES)
 
 
-def _format_counts(counts: Counter[str]) -> str:
-    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in ("passed", "failed", "skipped"))
+def _prepare_signals() -> None:
+    # Tests send these signals, which `nohup` and a shell's `&` make every descendant ignore.
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
+        signal.signal(number, signal.SIG_DFL)
+    request_signal_on_parent_exit(signal.SIGINT)
 
 
-def _format_time(seconds: float) -> str:
-    return "{}:{:02}".format(*divmod(round(seconds), 60))
+def _stop_processes(processes: Sequence[subprocess.Popen[bytes]]) -> None:
+    """Interrupt the processes, so that pytest stops its brokers and servers."""
+    for process in processes:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGINT)
+    for process in processes:
+        try:
+            process.wait(120)
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGKILL)

@@ -17,8 +17,17 @@ from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.visible_replays import Replay
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.rabbitmq.brokers import list_version_params
+from tests.support.rabbitmq.own_broker import OwnBroker
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]
+
+
+@pytest.fixture(params=list_version_params())
+def own_broker(request, tmp_path):
+    node = OwnBroker(tmp_path / "own-rabbitmq", version=request.param)
+    yield node
+    node.stop()
 
 
 def create_dead_letters(broker, vhost, count, kind="classic", with_id=True):
