@@ -21,6 +21,8 @@ from django.urls import path, re_path
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
+# Imports leave almost no garbage.
+gc.disable()
 django.setup(set_prefix=False)
 
 from brokers.core.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
@@ -39,6 +41,7 @@ import_module(settings.ROOT_URLCONF)
 warm_up_msgspec_decoders()
 # Everything loaded so far is permanent. Scanning it in each full garbage collection would delay a page by 80 ms.
 gc.freeze()
+gc.enable()
 raise_open_file_limit()
 request_finished.connect(release_unused_memory)
 

@@ -9,12 +9,12 @@ from typing import NoReturn
 
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import execute_from_command_line
 
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import describe_missing_database, is_offline_check
 from dashboard.install.command_help import format_command_overview, get_version_string
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
+from dashboard.management.utility import CommandRunner
 
 _NO_DRIVER = (
     "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. "
@@ -36,7 +36,7 @@ def main() -> None:
         # Loading the settings creates a data folder, so use a temporary one.
         with TemporaryDirectory() as folder:
             os.environ["WARREN_DATA_DIR"] = folder
-            execute_from_command_line(sys.argv)
+            CommandRunner().execute()
         return
     if (status := run_command_if_remote(arguments)) is not None:
         sys.exit(status)
@@ -51,7 +51,7 @@ def main() -> None:
         # Exit before the settings create a data folder and a key.
         _exit_with_error(arguments[0], missing)
     try:
-        execute_from_command_line(sys.argv)
+        CommandRunner().execute()
     except ImproperlyConfigured as error:
         _exit_with_error(arguments[0], _NO_DRIVER if "psycopg" in str(error) else str(error))
     except KeyboardInterrupt:

@@ -137,7 +137,7 @@ def test_ctrl_c_ends_a_command_without_a_traceback(monkeypatch: pytest.MonkeyPat
     def interrupted(_arguments: list[str]) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(command_line, "execute_from_command_line", interrupted)
+    monkeypatch.setattr(command_line.CommandRunner, "execute", interrupted)
     monkeypatch.setattr(sys, "argv", ["manage.py", "up"])
     with pytest.raises(SystemExit) as ended:
         command_line.main()
