@@ -14,13 +14,12 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, Route, expect
 
-from tests.support.warren.browser import sign_in_page
+from tests.support.waiting import wait_until
+from tests.support.warren.browser import TIMEOUT_MS, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
 HOSTILE = "<img src=x onerror=document.title='taken'> <a href='javascript:1'>x</a> \"%2F../ <b>&amp;"
-# Polls slow down on a busy machine.
-SLOW_MS = 150_000
 # Returns a chart's trace by name.
 DRAWN = """([key, name]) => {
   const element = document.querySelector(`[data-chart="${key}"]`);
@@ -53,10 +52,7 @@ def open_queue_page(page: Page, server: DashboardServer, vhost: str, name: str =
     if page.url == "about:blank":
         sign_in_page(page, server)
     address = f"{server.url}/brokers/1/queue?{urlencode({'vhost': vhost, 'name': name, **window})}"
-    for _ in range(SLOW_MS // 500):
-        if page.request.get(address).status == 200:
-            break
-        page.wait_for_timeout(500)
+    wait_until(lambda: page.request.get(address).ok, 60, "the queue is polled")
     page.goto(address)
     page.wait_for_selector("[data-chart=waiting] .main-svg")
 
@@ -70,7 +66,7 @@ def get_trace(page: Page, key: str = "waiting", name: str = "ready") -> Any:
 
 def read_hover_time(page: Page) -> str:
     """Hover over the newest points and return the cursor's time. A new queue has no older points."""
-    for _ in range(SLOW_MS // 500):
+    for _ in range(round(TIMEOUT_MS / 500)):
         box = page.locator("[data-chart=waiting] .nsewdrag").bounding_box()
         assert box is not None
         page.mouse.move(box["x"] + box["width"] - 40, box["y"] + box["height"] / 2)

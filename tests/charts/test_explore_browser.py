@@ -15,13 +15,12 @@ import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
+from tests.support.waiting import wait_until
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
 HOSTILE = "=cmd|' <img src=x onerror=document.title='taken'>"
-# Polls slow down on a busy machine.
-SLOW_MS = 150_000
 PLOT = "[data-chart=explore]"
 LAST_IS = """([place, value]) => {
   const lines = document.querySelector('[data-chart=explore]').data?.filter((one) => one.hoverinfo !== 'skip');
@@ -53,10 +52,7 @@ def open_chart(page: Page, server: DashboardServer, vhost: str, *pairs: tuple[st
     if page.url == "about:blank":
         sign_in_page(page, server)
     known = [f"{server.url}/charts/pick?{urlencode({'q': f'{vhost} {word}'})}" for word in ("orders", HOSTILE[:4])]
-    for _ in range(SLOW_MS // 500):
-        if all("queue · " in page.request.get(one).text() for one in known):
-            break
-        page.wait_for_timeout(500)
+    wait_until(lambda: all("queue · " in page.request.get(one).text() for one in known), 60, "the queues are polled")
     page.goto(f"{server.url}/charts?{urlencode(pairs)}")
     page.wait_for_selector(f"{PLOT} .main-svg")
 

@@ -15,7 +15,6 @@ from tests.support.warren.browser import TIMEOUT_MS, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
-# Polls slow down on a busy machine.
 
 
 @pytest.fixture(scope="module")

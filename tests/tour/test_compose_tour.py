@@ -6,13 +6,12 @@ import re
 import shlex
 
 import pytest
-from playwright.sync_api import Expect
+from playwright.sync_api import expect
 
 from dashboard.core.config.data_folder import BASE_DIR
 from tests.support.warren.browser import TIMEOUT_MS
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser, pytest.mark.timeout(1200)]
-expect = Expect()
 PASSWORD = r"with the password (\S+)"
 ALERT = r"'payments-oncall': 'Critical: High payment lag .* (http[^\s']+)"
 QUEUE = "/brokers/1/queue?vhost=shop&name=payments.capture"

@@ -14,8 +14,6 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.promise, pytest.mark.timeout(400)]
-# Polls slow down on a busy machine.
-SLOW_MS = 150_000
 
 
 @pytest.fixture
@@ -45,7 +43,7 @@ def test_backlog_alert_appears_on_the_open_page_and_notifies(
     for _ in range(9):
         channel.basic_publish("", "orders", b"x")
     expect(row).to_contain_text("orders")
-    wait_until(lambda: receiver.requests, SLOW_MS / 1000, "the webhook is notified", lambda: server.log)
+    wait_until(lambda: receiver.requests, 60, "the webhook is notified", lambda: server.log)
     sent = receiver.requests[0].json
     assert (sent["rule"], sent["status"]) == (rule["name"], "firing")
     assert "orders" in sent["text"]

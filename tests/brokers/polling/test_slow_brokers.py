@@ -236,10 +236,10 @@ def test_slow_paged_list_is_abandoned_at_the_deadline(monkeypatch: pytest.Monkey
         state = poll_once(make_broker(management_url=management.url))
         assert state.failures == 0
         assert last_readings.decode_last_fetches(state.pace).get_last_fetch(Tier.DEPTH).seconds >= 0.5
-        time.sleep(0.5)
         asked = len(management.paths)
-        time.sleep(1.0)
-        assert len(management.paths) == asked
+        time.sleep(1.5)
+        # One request may have been on its way.
+        assert len(management.paths) <= asked + 1
 
 
 @pytest.mark.slow

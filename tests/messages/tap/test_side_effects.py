@@ -174,9 +174,14 @@ def test_message_that_is_held_in_a_dead_letter_cycle_stays(node, monkeypatch, is
             channel.queue_bind("work", "amq.direct", "retry")
             time.sleep(7)  # until the next full check
             publish(channel, "orders", "order.new")
-            time.sleep(12)  # two statistics intervals
-            held = node.api("GET", f"queues/{vhost}/wait")["messages"]
-        assert (held, session.buffer.received) == ((1, 1) if is_guarded else (0, 2))
+
+            def has_expected_counts():
+                held = node.api("GET", f"queues/{vhost}/wait").get("messages")
+                return (held, session.buffer.received) == ((1, 1) if is_guarded else (0, 2))
+
+            wait_until(has_expected_counts, 30, "the message is held, or else passed to the tap")
+            time.sleep(6)  # The next statistics must show the same.
+            assert has_expected_counts()
 
 
 def test_removed_binding_is_followed_during_confirmed_publishing(node):

@@ -9,13 +9,11 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
-from tests.support.warren.browser import sign_in_page
+from tests.support.warren.browser import reload_until_count, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 NAMES = "#queues-table tbody .cellname a"
-# Polls are less frequent on a busy machine, and a deletion shows only once the definitions are read.
-SLOW = 150_000
 
 
 @pytest.fixture
@@ -39,12 +37,7 @@ def open_queue_list(page: Page, server: DashboardServer, vhost: str, query: str 
     """Sign in and open the test vhost's queue list, reloading until all rows are there."""
     sign_in_page(page, server)
     page.goto(f"{server.url}/queues?vhost={vhost}{query}")
-    for _ in range(SLOW // 500):
-        if page.locator(NAMES).count() == rows:
-            return
-        page.wait_for_timeout(500)
-        page.reload()
-    expect(page.locator(NAMES)).to_have_count(rows)
+    reload_until_count(page.locator(NAMES), rows)
 
 
 def test_list_is_filtered_while_the_user_types(

@@ -9,12 +9,11 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
+from tests.support.waiting import wait_until
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
-# Polls are less frequent on a busy machine.
-SLOW_MS = 150_000
 LONG = ("orders.eu-central-1.production.warehouse-4711.retry.after.thirty.seconds." * 4)[:250]
 # Returns the text of each table cell whose content overflows.
 OVERLAPS = """() => [...document.querySelectorAll('main .tbl td')].filter((cell) => {
@@ -35,10 +34,7 @@ def server(shop_dashboard: DashboardServer) -> DashboardServer:
 
 def open_when_ready(page: Page, server: DashboardServer, address: str, wanted: str) -> None:
     """Open a page once the queue is known, and wait for the element `wanted`."""
-    for _ in range(SLOW_MS // 500):
-        if page.request.get(server.url + address).status == 200:
-            break
-        page.wait_for_timeout(500)
+    wait_until(lambda: page.request.get(server.url + address).ok, 60, "the queue is polled")
     page.goto(server.url + address)
     expect(page.locator(wanted).first).to_be_visible()
 

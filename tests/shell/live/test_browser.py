@@ -20,15 +20,13 @@ from brokers.metrics.series.metrics import Kind
 from tests.shell.live.pages import HIDE
 from tests.shell.live.switch import Switch
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import scale_timeout
-from tests.support.warren.browser import BrowserErrors, sign_in_page
+from tests.support.waiting import scale_timeout, wait_until
+from tests.support.warren.browser import BrowserErrors, reload_until_count, sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(600)]
 
 CADENCE_MS = 5000
-# Polls slow down on a busy machine.
-SLOW_MS = 150_000
 _POINT_TO = "from brokers.registry.models import Broker; Broker.objects.update"
 QUEUE = "orders <b>"
 
@@ -75,11 +73,7 @@ class ProxiedDashboard:
     def wait_for_snapshots(self, number: int) -> None:
         """Return when so many more snapshots are written."""
         begin = self.newest_id()
-        for _ in range(SLOW_MS // 100):
-            if len(self.rows_since(begin)) >= number:
-                return
-            time.sleep(0.1)
-        raise AssertionError(f"No {number} snapshots in time:\n{self.server.log}")
+        wait_until(lambda: len(self.rows_since(begin)) >= number, 60, f"{number} snapshots", lambda: self.server.log)
 
     def find_stored_ms(self, slot: int, ready: float, after: int) -> int:
         """Return when the first snapshot with this ready count for the queue was stored."""
@@ -111,11 +105,7 @@ def opened(
     page = new_context().new_page()
     sign_in_page(page, watched.server)
     page.goto(f"{watched.server.url}/brokers/1/queues?{urlencode({'vhost': vhost})}")
-    for _ in range(SLOW_MS // 500):
-        if page.locator("tr[data-row]").count() == 1:
-            break
-        page.wait_for_timeout(500)
-        page.reload()
+    reload_until_count(page.locator("tr[data-row]"), 1)
     key = f"{page.locator('tr[data-row]').get_attribute('data-row')}.ready"
     expect(page.locator(f'[data-live="{key}"]')).to_have_text("0")
     expect(page.locator("#live-state")).to_have_text("Live")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import socket
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import wraps
@@ -25,7 +24,7 @@ from playwright.sync_api import (
 )
 
 from tests.support.installs.downloads import skip_unavailable
-from tests.support.waiting import scale_timeout
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import ADMIN, DashboardServer
 
 # The headless shell, which Playwright also prefers, doesn't spend CPU time on a browser window for every context.
@@ -171,7 +170,12 @@ def sign_in_page(page: Page, server: DashboardServer, username: str = ADMIN, pas
 
 def wait_for_dead_letter_queue(page: Page, messages_url: str) -> None:
     """Wait until Warren recognizes a queue as a dead-letter queue, which requires its definition."""
-    end = time.monotonic() + scale_timeout(120)
-    while "badge--dead" not in page.request.get(messages_url).text():
-        assert time.monotonic() < end, f"Warren does not know {messages_url} as a dead-letter queue."
-        time.sleep(0.25)
+    wait_until(
+        lambda: "badge--dead" in page.request.get(messages_url).text(), 120, f"a dead-letter queue: {messages_url}"
+    )
+
+
+def reload_until_count(elements: Locator, count: int) -> None:
+    """Reload the page until it has that many elements."""
+    if elements.count() != count:
+        wait_until(lambda: elements.page.reload() and elements.count() == count, 60, f"{count} of {elements}")
