@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
 from dataclasses import dataclass
 
 from django.db.models import Count, QuerySet, Sum
@@ -27,16 +26,6 @@ class MessageLoss:
 
     def __str__(self) -> str:
         return f"{self.label}: {self.count:,}"
-
-
-def add_confirmation_option(parser: ArgumentParser) -> None:
-    parser.add_argument(
-        "--expected-messages",
-        type=int,
-        default=0,
-        metavar="N",
-        help="confirm the deletion of exactly N stored messages; without it, the command lists them and stops",
-    )
 
 
 def require_confirmed_loss(losses: list[MessageLoss], expected: int, advice: str) -> None:

@@ -9,19 +9,29 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 from dashboard.integrations.cli.output import escape_multiline_text
+from dashboard.management.arguments import LOCAL_PARSERS
+from dashboard.management.descriptions import DESCRIPTIONS
 
 
 class WarrenCommand(BaseCommand):
     """Base class for Warren's management commands.
 
-    It skips Django's system checks, which import every view and are useful only in development.
+    It skips Django's system checks, which import every view and are useful only in development. A command's
+    description and arguments are defined outside its module, which can be imported only after Django's setup.
     """
 
     requires_system_checks = ()
 
     def create_parser(self, prog_name: str, subcommand: str, **options: Any) -> CommandParser:
-        """Accept and ignore `--skip-checks`, for compatibility with existing scripts."""
+        """Return the parser of the command named `subcommand`."""
         parser = super().create_parser(prog_name, subcommand, **options)
+        parser.description = DESCRIPTIONS[subcommand]
+        if subcommand in PARSERS:
+            parser.epilog = CONNECTION_HELP
+            PARSERS[subcommand](parser)
+        elif subcommand in LOCAL_PARSERS:
+            LOCAL_PARSERS[subcommand](parser)
+        # Ignored, but existing scripts pass it.
         parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
         return parser
 
@@ -30,22 +40,10 @@ class WarrenCommand(BaseCommand):
         self.stderr.write(escape_multiline_text(detail), str)
 
 
-class SharedCommand(WarrenCommand):
-    """A command that can run locally or against a remote Warren, through `dashboard.integrations.cli`."""
-
-    @property
-    def command_name(self) -> str:
-        return type(self).__module__.rpartition(".")[2]
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.epilog = CONNECTION_HELP
-        PARSERS[self.command_name](parser)
-
-
-class RemoteCommand(SharedCommand):
+class RemoteCommand(WarrenCommand):
     """A command that only works through the REST API, and is implemented in `dashboard.integrations.cli`.
 
-    This class is a stub that provides the text for `--help` and for the command reference.
+    This class only makes the command known to Django.
     """
 
     def handle(self, *_args: Any, **_options: Any) -> None:

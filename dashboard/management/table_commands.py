@@ -22,13 +22,17 @@ from dashboard.core.config.keys.required import WrongKeysError, verify_and_recor
 from dashboard.install.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 from dashboard.integrations.cli.main import get_error_status
 from dashboard.integrations.cli.output import CliError, discard_stdout
-from dashboard.management.base import SharedCommand
+from dashboard.management.base import WarrenCommand
 
 _MOST_NAMED = 20
 
 
-class LocalFlowCommand(SharedCommand):
+class LocalFlowCommand(WarrenCommand):
     """A command that runs its flow from `dashboard.integrations.cli` with a transport that uses the local database."""
+
+    @property
+    def command_name(self) -> str:
+        return type(self).__module__.rpartition(".")[2]
 
     def run_flow(self, options: argparse.Namespace) -> int:
         """Run the flow, and return the exit status."""

@@ -43,8 +43,6 @@ _MISUSED = 2
 
 
 class Command(LocalFlowCommand):
-    help = "Check, audit and edit a broker's permissions. Checks use the same rules as the broker."
-
     # True once the arguments have been parsed.
     understood = False
 

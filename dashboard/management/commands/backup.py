@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 from django.db import Error, connection
 
 from brokers.jobs.periodic import backup_results
@@ -21,14 +21,6 @@ from dashboard.management.base import WarrenCommand
 
 
 class Command(WarrenCommand):
-    help = (
-        "Back up users, brokers, history, rules, archived messages and the audit log to a file. Warren can keep "
-        "running. Encryption keys are not included: store them separately (see docs/guides/deploy/backup.md)."
-    )
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
-
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["file"] == "-" and sys.stdout.isatty():
             raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")

@@ -4,4 +4,4 @@ from dashboard.management.base import RemoteCommand
 
 
 class Command(RemoteCommand):
-    help = "List the brokers that your API token can see."
+    pass

@@ -15,10 +15,6 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 
 
 class Command(WarrenCommand):
-    help = (
-        "Rewrite the database's files without the remains of erased messages. This blocks writes, so stop Warren first."
-    )
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **_options: Any) -> None:
         try:

@@ -17,8 +17,6 @@ from dashboard.management.yaml_files import convert_file_errors
 
 
 class Command(LocalFlowCommand):
-    help = "Export dashboards to a YAML file, or apply a dashboards file."
-
     def run_flow(self, options: Namespace) -> int:
         if options.private:
             raise CommandError("Private dashboards belong to a member. Use --private with --url and their API token.")

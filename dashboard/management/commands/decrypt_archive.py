@@ -4,20 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.core.management.base import CommandParser
-
 from dashboard.install.archive_decryption import decrypt_archive
 from dashboard.install.backup.command_output import convert_to_command_error
-from dashboard.install.message_loss import add_confirmation_option
 from dashboard.management.base import WarrenCommand
 
 
 class Command(WarrenCommand):
-    help = "Store archived messages unencrypted, so that Warren 1.1 can read them after a rollback. Stop Warren first."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        add_confirmation_option(parser)
-
     def handle(self, *_args: Any, **options: Any) -> None:
         with convert_to_command_error("Don't roll back yet. The archive is not fully decrypted"):
             outcome = decrypt_archive(options["expected_messages"])

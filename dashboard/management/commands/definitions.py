@@ -31,11 +31,6 @@ logger = logging.getLogger(__name__)
 
 
 class Command(LocalFlowCommand):
-    help = (
-        "Export, compare or import a broker's definitions. "
-        "Exit status: 0 if the broker matches the file, 1 if it differs, 2 for an error."
-    )
-
     def handle(self, *args: Any, **options: Any) -> None:
         """Exit with status 2 even after an unexpected error, because 1 means that the broker differs from the file."""
         if isinstance(sys.stdout, io.TextIOWrapper):

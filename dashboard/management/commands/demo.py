@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import sys
-from argparse import ArgumentParser
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -45,16 +44,6 @@ TO_TRY = (
 
 class Command(Up):
     """Like `up`, but with a separate data folder (`var/demo`), so that the demo never touches real data."""
-
-    help = "Start Warren with its own RabbitMQ broker and a demo shop that generates traffic."
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument(
-            "--compose-host",
-            default="",
-            metavar="HOST",
-            help="for docker/compose.yaml: use its RabbitMQ on this host, and keep Warren's settings and data folder",
-        )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Switch to the demo's data folder, then start as `up` does."""

@@ -10,11 +10,6 @@ from dashboard.management.base import WarrenCommand
 
 
 class Command(WarrenCommand):
-    help = (
-        "Check the settings, data folder, keys, database, Redis, clock, proxy, processes, system problems and brokers, "
-        "and suggest a fix for each problem. The exit status is 1 if a check fails. Warnings don't count."
-    )
-
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Print each result as soon as its check finishes."""
         wrong = 0

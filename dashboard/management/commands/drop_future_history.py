@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from brokers.core import clock
 from brokers.polling import clock_reset
@@ -23,13 +23,6 @@ class Command(WarrenCommand):
     The user must confirm with `--yes`, because valid history also appears to be in the future if this machine's clock
     is behind.
     """
-
-    help = "Delete history that was stored while the clock was ahead, so that polling can resume."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument(
-            "--yes", action="store_true", help="delete the history; without this flag, only list the affected brokers"
-        )
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:

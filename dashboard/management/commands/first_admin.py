@@ -11,10 +11,6 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 
 
 class Command(WarrenCommand):
-    help = (
-        "Create the first administrator and print the password once. Set WARREN_ADMIN_PASSWORD to choose the password."
-    )
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **_options: Any) -> None:
         admin = first_admin.create_first_admin()

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from brokers.cluster.probe.load.runs import LoadTestRun
-from brokers.cluster.probe.load.settings import NUMBERS, LoadTestSettings
+from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.cluster.probe.load.tally import LoadFigures
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
@@ -16,7 +16,6 @@ from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.cluster.actions import load_tests
 from dashboard.cluster.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings
-from dashboard.integrations.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 
@@ -24,36 +23,7 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 class Command(WarrenCommand):
     """Runs a load test in this process, and prints the results every second and the totals at the end."""
 
-    help = (
-        "Send messages through a temporary queue, and print throughput and latency. Other clients of the broker may "
-        "slow down. The flags match RabbitMQ PerfTest."
-    )
     _printed = 0
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        add = parser.add_argument
-        add("broker", help="the broker's name in Warren")
-        add("--vhost", default="/", help="the vhost for the temporary queue")
-        for name, number in NUMBERS.items():
-            says = f"{number.label}. {number.hint} Default: %(default)s."
-            add(
-                *number.flags,
-                dest=name,
-                type=build_int_type(number.unit),
-                default=getattr(LoadTestSettings(), name),
-                help=says,
-            )
-        add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgments")
-        add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
-        add("-d", "--id", dest="label", default="", help="a label for this run")
-        add("-u", "--queue", help="ignored: the test always declares its own queue")
-        add("-qq", "--quorum-queue", action="store_true", help="use a quorum queue instead of a classic one")
-        add(
-            "--production",
-            default="",
-            metavar="NAME",
-            help="the broker's name again, to confirm a test on a production broker",
-        )
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:

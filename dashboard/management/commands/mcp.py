@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import Any
 
 from django.conf import settings
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from brokers.core import clock
 from dashboard.accounts import tokens
@@ -19,16 +19,6 @@ _TOKEN_LIFETIME = timedelta(days=1)
 
 class Command(WarrenCommand):
     """Serves MCP requests with the permissions of one user."""
-
-    help = "Run an MCP server for an AI assistant on standard input and output."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("--user", required=True, help="the user whose permissions the assistant gets")
-        parser.add_argument(
-            "--may-act",
-            action="store_true",
-            help="also allow replaying and purging messages, each after a dry run",
-        )
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:

@@ -51,11 +51,6 @@ _FATES = {
 
 
 class Command(LocalFlowCommand):
-    help = (
-        "Peek at, tail, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if "
-        "there were no errors."
-    )
-
     def run_flow(self, options: Namespace) -> int:
         broker = get_broker_by_name(options.broker)
         if options.verb == "publish":

@@ -5,24 +5,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.core.management.base import CommandParser
-
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.install.backup.restore import move_to_postgresql
 from dashboard.management.base import WarrenCommand
 
 
 class Command(WarrenCommand):
-    help = "Copy all data, including history, to a PostgreSQL database. Stop Warren first."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("url", help="such as postgres://user:password@host/name")
-        parser.add_argument(
-            "--replace",
-            action="store_true",
-            help="replace the target's data, but keep its revocations, audit log and archived messages",
-        )
-
     def handle(self, *_args: Any, **options: Any) -> None:
         with convert_to_command_error("Nothing was moved"):
             moved = move_to_postgresql(options["url"], replace=options["replace"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from argparse import ArgumentParser
 from typing import Any
 
 from django.conf import settings
@@ -12,31 +11,10 @@ from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks, relax_check
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
 from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
-from dashboard.integrations.cli.quantities import build_float_type
 from dashboard.management.service_command import ServiceCommand
 
 
 class Command(ServiceCommand):
-    help = (
-        "Check the settings, keys and Redis, "
-        "migrate the database, collect static files, create the first administrator and register the brokers in "
-        "WARREN_BROKERS. Run this before starting a new version. It is safe to run on several machines at once."
-    )
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument(
-            "--wait",
-            type=build_float_type("seconds"),
-            default=0,
-            metavar="SECONDS",
-            help="how long to wait for the database and Redis; if not set, an unusable Redis is only a warning",
-        )
-        parser.add_argument(
-            "--files-only",
-            action="store_true",
-            help="only collect static files; no database required",
-        )
-
     def handle(self, *_args: Any, wait: float, files_only: bool, **_options: Any) -> None:
         """Prepare the installation and report what was done. Exit with 1 on failure."""
         try:

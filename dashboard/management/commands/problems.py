@@ -4,4 +4,4 @@ from dashboard.management.base import RemoteCommand
 
 
 class Command(RemoteCommand):
-    help = "List problems, most severe first."
+    pass

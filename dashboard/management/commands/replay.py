@@ -35,12 +35,6 @@ _LOOK_S = 0.2
 
 
 class Command(LocalFlowCommand):
-    help = (
-        "Replay the messages currently in a queue to their original exchange and routing key, to the queue they were "
-        "dead-lettered from, or to a queue or exchange that you choose. Waits for the replay to finish and prints "
-        "the counts and the outcome as one JSON object. The exit status is 0 if every message was delivered."
-    )
-
     def run_flow(self, options: Namespace) -> int:
         return run_replay(self, options, compact_dry_run=True)
 

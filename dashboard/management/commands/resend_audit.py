@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
 from datetime import UTC, datetime, time
 from typing import Any
 
@@ -18,11 +17,6 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 
 class Command(WarrenCommand):
     """Marks audit log entries as not yet forwarded, so that the worker process sends them again."""
-
-    help = "Forward audit log entries again, after the receiver lost data or you changed WARREN_AUDIT_FORWARD."
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--since", metavar="TIME", help="the first day or time, in UTC (default: all entries)")
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, since: str | None, **_options: Any) -> None:

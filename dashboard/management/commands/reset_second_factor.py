@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import CommandError
@@ -15,11 +14,6 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 
 
 class Command(WarrenCommand):
-    help = "Remove a user's authenticator app, passkeys and recovery codes, and sign the user out everywhere."
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("username", help="the user's name in Warren")
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, username: str, **_options: Any) -> None:
         user = User.objects.filter(username=username).first()

@@ -6,36 +6,16 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from django.core.management.base import CommandParser
-
 from brokers.messages.archive.expiry import RESTORE_GRACE_DAYS
 from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.install.backup.restore import restore_backup_from_file, restore_backup_from_stream
-from dashboard.install.message_loss import add_confirmation_option
+from dashboard.management.arguments import RESTORE_FLAGS
 from dashboard.management.base import WarrenCommand
-
-_FLAGS = {
-    "replace": "replace the existing data, but keep its revocations, audit log and archived messages",
-    "discard_unreadable": "if a key is lost, restore without the secrets that no key decrypts",
-    "undo_revocations": "restore users, passwords, tokens and roles exactly as in the backup, even if revoked since",
-    "ignore_damage": "with --replace, rebuild a damaged database even if its revocations or audit log can't be read",
-}
 
 
 class Command(WarrenCommand):
-    help = (
-        "Restore a backup from this or an older version into Warren's database. Any backup can be restored into "
-        "SQLite or PostgreSQL. Stop Warren first."
-    )
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("file", help="a backup file, or - for standard input")
-        for name, text in _FLAGS.items():
-            parser.add_argument(f"--{name.replace('_', '-')}", action="store_true", help=text)
-        add_confirmation_option(parser)
-
     def handle(self, *_args: Any, **options: Any) -> None:
-        flags = {name: options[name] for name in (*_FLAGS, "expected_messages")}
+        flags = {name: options[name] for name in (*RESTORE_FLAGS, "expected_messages")}
         with convert_to_command_error("Nothing was restored or changed"):
             if options["file"] == "-":
                 done = restore_backup_from_stream(sys.stdin.buffer, **flags)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.registry import read_key_usage
 from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.key_rotation import rotate_keys
-from dashboard.install.message_loss import UnconfirmedLossError, add_confirmation_option
+from dashboard.install.message_loss import UnconfirmedLossError
 from dashboard.install.preparation import apply_migrations
 from dashboard.integrations.cli.output import escape_multiline_text
 from dashboard.management.base import WarrenCommand
@@ -19,16 +19,6 @@ from dashboard.management.table_commands import convert_db_errors_to_command_err
 
 
 class Command(WarrenCommand):
-    help = "Re-encrypt all stored secrets with the first key. Keep the old keys for as long as you keep old backups."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument(
-            "--discard-unreadable",
-            action="store_true",
-            help="if a key is lost, permanently delete the secrets that no key decrypts",
-        )
-        add_confirmation_option(parser)
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["discard_unreadable"] and read_key_usage().unreadable:

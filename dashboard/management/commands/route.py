@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.errors import BrokerError
@@ -19,19 +19,6 @@ from dashboard.topology.queries.words import format_exchange_name
 
 
 class Command(WarrenCommand):
-    help = (
-        "Show which queues a message would reach, through which bindings, and where it would be dead-lettered. "
-        "Nothing is published. The exit status is 1 if the message is unroutable."
-    )
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        parser.add_argument("broker", help="the broker's name in Warren")
-        parser.add_argument("vhost", help="the vhost's name, such as /")
-        parser.add_argument("exchange", help="amq.default or empty for the default exchange")
-        parser.add_argument("key", help="the routing key")
-        parser.add_argument("--headers", default="", metavar="JSON", help='such as {"region": "eu"}')
-        parser.add_argument("--json", action="store_true", help="print the response of GET /brokers/{id}/route")
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
         exchange = to_amqp_exchange_name(options["exchange"])

@@ -26,8 +26,6 @@ from dashboard.management.yaml_files import convert_file_errors
 
 
 class Command(LocalFlowCommand):
-    help = "Export alert rules to a YAML file, apply a rules file, or test one against stored history."
-
     def run_flow(self, options: Namespace) -> int:
         return run_rules(self, options, ascii_json=True)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import os
 import sys
-from argparse import ArgumentParser
 from functools import partial
 from typing import Any
 
@@ -29,11 +28,6 @@ class Command(ServiceCommand):
     """Starts the named process with exec, so that it receives signals directly. The process is not restarted if it
     exits.
     """
-
-    help = "Run one process. You can run any number of each type, on any number of machines. `up` runs them all."
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("process", choices=[child.name for child in list_processes()])
 
     def handle(self, *_args: Any, process: str, **_options: Any) -> None:
         """Run the checks, wait until the database is migrated, then exec the process."""

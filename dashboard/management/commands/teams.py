@@ -16,8 +16,6 @@ from dashboard.teams.actions import apply_teams
 
 
 class Command(LocalFlowCommand):
-    help = "Export teams to a YAML file, or apply a teams file."
-
     def run_flow(self, options: Namespace) -> int:
         return export_or_apply_file(self, options)
 

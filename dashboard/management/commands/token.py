@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from brokers.core import clock
 from brokers.registry.models import Broker
@@ -14,7 +14,6 @@ from dashboard.accounts.actions import members as people
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import ApiToken, Role, User
 from dashboard.install.backup.access_merge import find_rolled_back_tokens
-from dashboard.integrations.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     convert_db_errors_to_command_errors,
@@ -25,28 +24,6 @@ from dashboard.management.table_commands import (
 
 
 class Command(WarrenCommand):
-    help = "Create, list and revoke API tokens."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        verbs = parser.add_subparsers(dest="verb", required=True)
-        create = verbs.add_parser("create", help="create a token and print it on its own line")
-        create.add_argument("--user", required=True, help="the user who owns the token")
-        create.add_argument("--name", default="command line", help="what the token is for")
-        create.add_argument(
-            "--days", type=build_int_type("days"), default=0, help="days until the token expires; 0 for no expiration"
-        )
-        create.add_argument(
-            "--role",
-            choices=Role.values,
-            default=Role.ADMINISTRATOR.value,
-            help="the token's highest role (viewer is read-only); a token never has more permissions than its owner",
-        )
-        create.add_argument("--broker", help="limit the token to this broker")
-        listing = verbs.add_parser("list", help="list tokens by prefix")
-        listing.add_argument("--user", help="list only this user's tokens")
-        revoke = verbs.add_parser("revoke", help="revoke a token")
-        revoke.add_argument("token", help="the token, or the prefix that `list` shows")
-
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["verb"] == "create":

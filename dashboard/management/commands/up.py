@@ -33,11 +33,6 @@ from dashboard.management.service_command import ServiceCommand
 class Command(ServiceCommand):
     """Runs all of Warren's processes in one terminal. The `demo` command subclasses this to add a RabbitMQ broker."""
 
-    help = (
-        "Start Warren: migrate the database and create the first administrator if needed, then run the web, worker "
-        "and jobs processes. To change the port (8000) or the host (127.0.0.1), set WARREN_PORT or WARREN_HOST."
-    )
-
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Prepare the installation, then exec the supervisor. Exit with 1 if Warren can't start."""
         try:

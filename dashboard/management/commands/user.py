@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from django.core.exceptions import ValidationError
-from django.core.management.base import CommandError, CommandParser
+from django.core.management.base import CommandError
 
 from dashboard.accounts.actions import members as acting
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
@@ -22,40 +22,6 @@ from dashboard.management.table_commands import (
 
 class Command(WarrenCommand):
     """Manages users. The `add` and `password` subcommands print a temporary password on its own line."""
-
-    help = "List, add, deactivate and activate users, grant roles, and reset passwords."
-
-    def add_arguments(self, parser: CommandParser) -> None:
-        verbs = parser.add_subparsers(dest="verb", required=True)
-        verbs.add_parser("list", help="list users and their grants")
-        for verb, text in (
-            ("add", "add a user and print a temporary password"),
-            ("grant", "grant a role on a scope, replacing any existing role on that scope"),
-        ):
-            granting = verbs.add_parser(verb, help=text)
-            granting.add_argument("username", help="the user's name in Warren")
-            granting.add_argument("--role", choices=Role.values, default=Role.VIEWER.value)
-            granting.add_argument("--broker", help="a broker's name (default: all brokers)")
-            granting.add_argument(
-                "--vhosts", default="", help="a pattern that matches the whole vhost name, such as tenant-*"
-            )
-            granting.add_argument(
-                "--may",
-                default="",
-                metavar="PERMISSIONS",
-                help=(
-                    "comma-separated operator permissions: look (peek), replay, purge (messages), close (connections), "
-                    "reveal (masked data)"
-                ),
-            )
-            if verb == "add":
-                granting.add_argument("--service", action="store_true", help="add a service account, with no password")
-        for verb, text in (
-            ("password", "print a new temporary password and unlock the account"),
-            ("deactivate", "block a user from signing in"),
-            ("activate", "reactivate a user"),
-        ):
-            verbs.add_parser(verb, help=text).add_argument("username", help="the user's name in Warren")
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
