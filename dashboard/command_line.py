@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
 from tempfile import TemporaryDirectory
 from typing import NoReturn
 
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError
 
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import describe_missing_database, is_offline_check
 from dashboard.install.command_help import format_command_overview, get_version_string
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
+from dashboard.management.base import WarrenCommand
+from dashboard.management.descriptions import DESCRIPTIONS
 from dashboard.management.utility import CommandRunner
 
 _NO_DRIVER = (
@@ -33,10 +37,7 @@ def main() -> None:
         sys.stdout.write(f"{format_command_overview()}\n")
         return
     if arguments[0] == "help" or {"-h", "--help"} & {*arguments}:
-        # Loading the settings creates a data folder, so use a temporary one.
-        with TemporaryDirectory() as folder:
-            os.environ["WARREN_DATA_DIR"] = folder
-            CommandRunner().execute()
+        _print_command_help(arguments)
         return
     if (status := run_command_if_remote(arguments)) is not None:
         sys.exit(status)
@@ -56,6 +57,19 @@ def main() -> None:
         _exit_with_error(arguments[0], _NO_DRIVER if "psycopg" in str(error) else str(error))
     except KeyboardInterrupt:
         sys.exit(130)  # the shell's exit status for Ctrl-C
+
+
+def _print_command_help(arguments: list[str]) -> None:
+    runner = CommandRunner()
+    name, *options = [arguments[1], "--help"] if arguments[0] == "help" else arguments
+    if name in DESCRIPTIONS:
+        # The parser prints the help and exits. The command itself reports a usage error, with its own exit status.
+        with suppress(CommandError):
+            WarrenCommand().create_parser(runner.prog_name, name).parse_args(options)
+    # Loading the settings creates a data folder, so use a temporary one.
+    with TemporaryDirectory() as folder:
+        os.environ["WARREN_DATA_DIR"] = folder
+        runner.execute()
 
 
 def _exit_with_error(command: str, message: str) -> NoReturn:
