@@ -18,6 +18,10 @@ UV := $(BIN)/uv
 COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-emit-find-links \
 	--no-header --python-version 3.11
 RUNTIME := --extra machines --extra layout pyproject.toml
+INSTALL_RUNTIME = bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt
+# Also installs the .proto compiler. A running Warren serves site/, so only a complete manual replaces it.
+BUILD_MANUAL = $(INSTALL_RUNTIME) .ci/requirements-checkout.txt && \
+	$(BIN)/mkdocs build --quiet --site-dir $(VENV)/site && rm -rf site && mv $(VENV)/site site
 # Installs system packages that only some targets need. Requires root or passwordless sudo.
 INSTALL := bash .ci/install-packages
 HAS_RABBITMQ := command -v rabbitmq-server >/dev/null || [ -x /usr/sbin/rabbitmq-server ]
@@ -46,16 +50,18 @@ help: ## List the targets
 setup: ## Create .venv with the dependencies of Warren and its tests
 	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" sync requirements-dev.txt
 
-# Installs only what runs Warren and builds its manual. Other packages in .venv stay.
+# Installs only what runs Warren. Other packages in .venv stay.
 runtime:
-	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt .ci/requirements-checkout.txt
+	@$(INSTALL_RUNTIME)
 
 run: docs ## Run Warren for your own brokers: http://127.0.0.1:8000
 	@exec $(BIN)/python manage.py up
 
-demo: docs ## Run Warren with its own RabbitMQ and sample traffic
+demo: runtime ## Run Warren with its own RabbitMQ and sample traffic
 	@$(HAS_RABBITMQ) || docker info >/dev/null 2>&1 || $(INSTALL) --optional rabbitmq-server
-	@WARREN_DATA_DIR="$${WARREN_DATA_DIR:-var/demo}" exec $(BIN)/python manage.py demo
+	@echo "Preparing the demo."
+	@DEMO_BUILD_MANUAL='$(BUILD_MANUAL)' WARREN_DATA_DIR="$${WARREN_DATA_DIR:-var/demo}" \
+		exec $(BIN)/python manage.py demo
 
 test: setup ## Run the quick linters and tests; needs only RabbitMQ and Chromium
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 test-quick $(QUICK_LINTERS)
@@ -113,8 +119,8 @@ lint-imports:
 	@$(BIN)/lint-imports --no-cache
 	@$(BIN)/python -m benchmarks --list >/dev/null
 
-docs: runtime ## Build the manual into site/; fails on a broken link
-	@$(BIN)/mkdocs build --quiet
+docs: ## Build the manual into site/; fails on a broken link
+	@$(BUILD_MANUAL)
 
 reference: setup ## Regenerate the manual's reference pages from the code
 	@$(BIN)/python -m dashboard.reference

@@ -52,7 +52,8 @@ def demo(make_dashboard: Callable[..., DashboardServer], folder: Path) -> Iterat
 
 def start(make_dashboard: Callable[..., DashboardServer], folder: Path) -> DashboardServer:
     """Start the demo and wait until it is ready."""
-    server = make_dashboard(data_dir=folder, command="demo", environment={"WARREN_ADMIN_PASSWORD": ""})
+    environment = {"WARREN_ADMIN_PASSWORD": "", "DEMO_BUILD_MANUAL": "echo Download failed && false"}
+    server = make_dashboard(data_dir=folder, command="demo", environment=environment)
     wait_until(lambda: "Press Ctrl-C to stop." in server.log, 120, "the demo is open", lambda: server.log)
     return server
 
@@ -79,6 +80,11 @@ def test_demo_prints_its_url_and_password(demo: DashboardServer, folder: Path) -
     # Sign in after the wait, because the server closes connections that are idle for a few seconds.
     session = sign_in(demo, password=extract_demo_password(demo))
     assert BROKER in session.get(f"{demo.url}/", timeout=20).text
+
+
+def test_demo_reports_a_failed_build_of_the_manual(demo: DashboardServer) -> None:
+    wait_until(lambda: "manual exited with 1" in demo.log, 60, "the build fails", lambda: demo.log)
+    assert demo.log.index("Download failed") < demo.log.index("run `make docs`")
 
 
 def test_demo_declares_the_sample_topology(demo: DashboardServer, folder: Path) -> None:

@@ -134,7 +134,7 @@ def test_image_health_check_bypasses_http_proxies() -> None:
 
 
 def test_ctrl_c_ends_a_command_without_a_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
-    def interrupted(_arguments: list[str]) -> None:
+    def interrupted(_runner: object) -> None:
         raise KeyboardInterrupt
 
     monkeypatch.setattr(command_line.CommandRunner, "execute", interrupted)

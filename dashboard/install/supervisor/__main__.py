@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 
-from dashboard.install.supervisor.forking import InChild, preload_module, run_module
+from dashboard.install.supervisor.forking import InChild, run_module
 from dashboard.install.supervisor.loop import Supervisor
 from dashboard.install.supervisor.plan import read_plan_from_pipe
 
@@ -18,8 +18,6 @@ def main() -> int:
     A child process forked by the supervisor also returns to this function, which then runs that child's Python module.
     """
     plan = read_plan_from_pipe(int(sys.argv[1]))
-    if plan.preload and any(child.forked for child in plan.children):
-        preload_module(plan.preload)
     try:
         return Supervisor(plan).run()
     except InChild as forked:

@@ -136,11 +136,14 @@ class ChildProcess:
             self._watchdog.close()
             self._watchdog = None
 
-    def schedule_restart(self) -> float:
-        """Schedule the next start, and return the delay in seconds."""
+    def forget_process(self) -> None:
         self.close_pipes()
         self._hung_at = None
         self.process = None
+
+    def schedule_restart(self) -> float:
+        """Schedule the next start, and return the delay in seconds."""
+        self.forget_process()
         now = clock.monotonic()
         if now - self.started_at >= WELL_AFTER_S:
             self.restarts = 0

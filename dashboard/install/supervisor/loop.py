@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from brokers.core import clock
 from dashboard.install.supervisor.children import ChildProcess, describe_exit
+from dashboard.install.supervisor.forking import preload_module
 from dashboard.install.supervisor.output import Log
 from dashboard.install.supervisor.plan import ProcessPlan, build_child_environment
 
@@ -35,9 +36,10 @@ class Supervisor:
         self._selector = selectors.DefaultSelector()
         self._environment = build_child_environment()
         self._ending = False
+        self._preloading = False
         self._ready = not plan.ready_url
         self._ask_at = 0.0
-        self._begun = clock.monotonic()
+        self._begun = 0.0
 
     def run(self) -> int:
         """Run the child processes until a stop signal arrives, then stop them and return 0.
@@ -54,8 +56,12 @@ class Supervisor:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         self._selector.register(wake, selectors.EVENT_READ, None)
         try:
+            # These children don't need the preload, so they boot during it.
+            self._start_scheduled_children([running for running in self.running if not running.child.forked])
+            self._preload()
+            self._begun = clock.monotonic()
             while not self._ending:
-                self._start_scheduled_children()
+                self._start_scheduled_children(self.running)
                 self._print_welcome_if_ready()
                 self._read_available_output(self._compute_select_timeout())
                 self._restart_exited_children()
@@ -78,10 +84,27 @@ class Supervisor:
 
     def _request_stop(self) -> None:
         self._ending = True
+        if self._preloading:
+            self._preloading = False
+            raise KeyboardInterrupt
 
-    def _start_scheduled_children(self) -> None:
+    def _preload(self) -> None:
+        """Import the modules that forked children share. This takes seconds, so a stop signal interrupts it."""
+        if self._ending or not self.plan.preload or not any(child.forked for child in self.plan.children):
+            return
+        try:
+            self._preloading = True
+            preload_module(self.plan.preload)
+            self._preloading = False
+        except BaseException:
+            self._preloading = False
+            # An interrupted import can raise any exception.
+            if not self._ending:
+                raise
+
+    def _start_scheduled_children(self, children: list[ChildProcess]) -> None:
         now = clock.monotonic()
-        due = [running for running in self.running if running.is_due_to_start(now)]
+        due = [running for running in children if running.is_due_to_start(now)]
         for running in due:
             try:
                 output = running.start(self._environment)
@@ -137,6 +160,12 @@ class Supervisor:
             self._drain_output(running)
             # The child's subprocesses must not keep running next to its replacement.
             running.kill_process_group()
+            if running.child.runs_once:
+                running.forget_process()
+                self._write_status()
+                if code:
+                    self.log.write_line(f"{running.child.name} {describe_exit(code)}. See its output above.", ERROR)
+                continue
             wait = running.schedule_restart()
             self.log.write_line(f"{running.child.name} {describe_exit(code)}; restarting in {wait:g} s.", ERROR)
 

@@ -35,6 +35,8 @@ class Child:
     forked: bool = False
     # If set, restart the child after this many seconds without a healthy report (see `watchdog`).
     hung_after_s: float | None = None
+    # Don't restart the child when it exits.
+    runs_once: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,7 @@ from dashboard.demo.seed import BROKER_NAME, seed_demo
 from dashboard.demo.shop import OPEN_FILE
 from dashboard.demo.topology import ACTOR, WATCHER, derive_password
 from dashboard.install.supervisor.plan import Child
+from dashboard.install.supervisor.portability import can_fork_without_exec
 from dashboard.install.supervisor.processes import get_local_url
 from dashboard.install.supervisor.start_checks import CannotStartError
 from dashboard.management.commands.up import Command as Up
@@ -36,6 +37,15 @@ _SEEDED = "demo-seeded"
 _SIGN_IN = "demo-sign-in"
 # Settings that point to a real installation's data. The demo ignores them.
 _SHARED = ("WARREN_DATABASE_URL", "WARREN_REDIS_URL", "WARREN_REDIS_SENTINELS")
+_MANUAL_SCRIPT = """
+echo 'Preparing the manual and the .proto compiler in the background.'
+if {build}; then
+    echo 'The manual and the .proto compiler are ready.'
+else
+    echo 'Could not prepare the manual or the .proto compiler. The demo keeps running. To retry, run `make docs`.'
+    exit 1
+fi
+"""
 TO_TRY = (
     "A bad deploy breaks payments.capture in one minute: watch Problems. "
     "Until then, open payments.payout.dlq under Dead letters and replay the failed payouts."
@@ -116,20 +126,28 @@ class Command(Up):
         broker, marker = Broker.objects.filter(name=BROKER_NAME).first(), Path(settings.WARREN_DATA_DIR) / _SEEDED
         # A Compose volume from an earlier release may monitor real brokers, which the sample rules would affect.
         if broker is not None and (is_new_database or (not marker.exists() and Broker.objects.count() == 1)):
+            self.report_progress("Generating sample teams, rules and history.")
             seed_demo(broker)
             marker.touch()
         return marker.exists()
 
     def get_extra_processes(self) -> list[Child]:
-        """Return the demo's extra processes: RabbitMQ, the sample shop and a simulated incident."""
+        """Return the demo's extra processes: RabbitMQ, the sample shop, a simulated incident and the manual's build."""
         shop = [sys.executable, "-m", "dashboard.demo.shop", str(self.folder)]
         incident = [sys.executable, "-m", "dashboard.demo", str(self.folder)]
+        shop_open = self.get_readiness_file_path()
         children = [Child("shop", shop, patience_s=2.0)]
         if self.keeper:
             stop = int(signal.SIGTERM)
             children.insert(0, Child("rabbitmq", self.keeper, patience_s=4.5, parent_death_signal=stop, ends_last=True))
         if self.is_seeded:
-            children.append(Child("incident", incident, patience_s=1.0, after_file=self.get_readiness_file_path()))
+            children.append(
+                Child("incident", incident, patience_s=1.0, after_file=shop_open, forked=can_fork_without_exec())
+            )
+        # `make demo` passes the part of its installation that the first page doesn't need.
+        if build := os.environ.get("DEMO_BUILD_MANUAL"):
+            manual = ["nice", "sh", "-c", _MANUAL_SCRIPT.format(build=build)]
+            children.append(Child("manual", manual, patience_s=1.0, after_file=shop_open, runs_once=True))
         return children
 
     def get_readiness_file_path(self) -> str:
@@ -143,6 +161,7 @@ class Command(Up):
         """Finish setting up the demo, and return the sign-in instructions and a suggestion of what to try."""
         self.configure_management_user()
         self.is_seeded = self.seed_demo_data_on_first_start(is_new_database=bool(first_admin))
+        self.report_progress("Waiting for RabbitMQ, the demo shop and the web process to start.")
         if not self.is_seeded:
             return ["This database has other brokers, so the demo's teams, rules and incident were not added."]
         self._set_demo_environment()

@@ -19,7 +19,10 @@ SITE_DIR = FILES_DIR / "site"
 @require_safe
 def serve_manual(request: HttpRequest, file: str = "index.html") -> HttpResponseBase:
     if not SITE_DIR.is_dir():
-        raise Http404("The manual has not been built. Run `make docs` in this checkout.")
+        raise Http404(
+            "The manual has not been built yet. If `make demo` has just started, reload in a moment. "
+            "Otherwise, run `make docs` in this checkout."
+        )
     try:
         response = static.serve(request, file, document_root=str(SITE_DIR))
     except (Http404, SuspiciousFileOperation, OSError) as error:

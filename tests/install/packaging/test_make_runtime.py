@@ -24,8 +24,8 @@ def read_pins(name):
 @pytest.mark.gate
 @pytest.mark.parametrize("target", ["run", "demo"])
 def test_target_installs_no_development_tools(target):
-    files = re.findall(r"\S*requirements\S*", run("make", "--dry-run", target))
-    assert files == ["requirements.txt", ".ci/requirements-checkout.txt"]
+    files = set(re.findall(r"\S*requirements\S*", run("make", "--dry-run", target)))
+    assert files == {"requirements.txt", ".ci/requirements-checkout.txt"}
     # Otherwise, alternating with `make test` would change versions.
     assert all(read_pins(file) < read_pins("requirements-dev.txt") for file in files)
 
@@ -40,3 +40,7 @@ def test_install_keeps_other_packages_and_survives_a_missing_layout_wheel(tmp_pa
     assert "will use the basic layout" in run(*command)
     run(venv / "bin/python", "-c", "import iniconfig, mkdocs")
     assert run(*command) == ""
+    # `make demo` first installs only some of the files.
+    assert run(*command[:-1]) == ""
+    layout.write_text(f"fast-sugiyama==0.0.0 --hash=sha256:{'1' * 64}\n")
+    assert "Installing" in run(*command)

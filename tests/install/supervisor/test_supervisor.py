@@ -60,7 +60,9 @@ def supervise(tmp_path: Path) -> Iterator[Callable[..., SupervisorRun]]:
     """Return a function that runs children (name, Python code, further fields of Child) under a supervisor."""
     runs: list[SupervisorRun] = []
 
-    def start(*children: tuple[str, str] | tuple[str, str, dict[str, object]], **environment: str) -> SupervisorRun:
+    def start(
+        *children: tuple[str, str] | tuple[str, str, dict[str, object]], preload: str = "", **environment: str
+    ) -> SupervisorRun:
         status = tmp_path / f"up-{len(runs)}.json"
         plan = ProcessPlan(
             children=[
@@ -71,6 +73,7 @@ def supervise(tmp_path: Path) -> Iterator[Callable[..., SupervisorRun]]:
             ready_url="http://127.0.0.1:1/healthz",
             status_file=str(status),
             welcome=["Sign in as admin with the password hush"],
+            preload=preload,
         )
         descriptor = write_plan_to_pipe(plan)
         process = subprocess.Popen(
@@ -125,6 +128,18 @@ def test_child_output_can_be_forwarded_without_a_prefix(supervise: Callable[...,
     run = supervise(("worker", code, {"raw_stdout": True}))
     run.wait_for("worker │ warning")
     assert "{}\n" in run.lines
+
+
+def test_unforked_children_start_during_the_preload_which_ctrl_c_interrupts(supervise, tmp_path):
+    (tmp_path / "slow.py").write_text("import time; print('importing', flush=True); time.sleep(600)")
+    run = supervise(("broker", SLEEPS), ("web", SLEEPS, {"forked": True}), preload="slow", PYTHONPATH=str(tmp_path))
+    run.wait_for("importing")
+    broker = psutil.Process(run.get_child_pid("broker"))
+    run.process.send_signal(signal.SIGINT)
+    run.wait_for("Stopped in")
+    assert run.process.wait() == 0
+    assert not is_process_alive(broker)
+    assert "password hush" in run.log
 
 
 def test_killed_child_is_restarted(supervise: Callable[..., SupervisorRun]) -> None:

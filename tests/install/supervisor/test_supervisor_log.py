@@ -86,6 +86,17 @@ def test_exit_status_is_logged_after_the_childs_output(tmp_path: Path) -> None:
     assert "warren │ absent can't be started: No such file or directory; retrying in 0.2 s." in lines
 
 
+def test_one_time_child_is_not_restarted_and_only_its_failure_is_reported(tmp_path: Path) -> None:
+    children = [shell("passes", "echo ran", runs_once=True), shell("fails", "echo ran; exit 3", runs_once=True)]
+    plan = ProcessPlan([*children, shell("again", "true")], "", "", str(tmp_path / "up.json"))
+    lines = supervise(plan, lambda log: all(text in log for text in ("passes │", "fails exited", "restarting in 1 s")))
+    assert sorted(line for line in lines if "passes" in line or "fails" in line) == [
+        "fails  │ ran",
+        "passes │ ran",
+        "warren │ fails exited with 3. See its output above.",
+    ]
+
+
 def test_supervisor_runs_without_a_status_file(tmp_path: Path) -> None:
     polite = "trap 'echo bye; exit' TERM; echo here; while :; do sleep 0.1; done"
     children = [
