@@ -157,7 +157,7 @@ class Alert(models.Model):
     acknowledged_ms = models.BigIntegerField(null=True)
     acknowledged_by = models.CharField(max_length=150, blank=True, default="")
     comment = models.TextField(blank=True, default="")
-    # Only Warren 1.0 writes these six, and needs them during a rolling upgrade. See `legacy_notifications`.
+    # These six are unused, but Warren 1.2 selects them during a rolling upgrade.
     told_ms = models.BigIntegerField(null=True)
     end_told_ms = models.BigIntegerField(null=True)
     escalate_at_ms = models.BigIntegerField(null=True)
@@ -270,7 +270,7 @@ class Channel(models.Model):
     last_ms = models.BigIntegerField(null=True)
     last_error = models.TextField(blank=True, default="")
     failing_since_ms = models.BigIntegerField(null=True)
-    # When this channel's failure was reported through another channel. Only Warren 1.0 and 1.1 read it.
+    # When this channel's failure was reported through another channel. Only Warren 1.1 reads it.
     failure_told_ms = models.BigIntegerField(null=True)
 
     def __str__(self) -> str:
@@ -327,6 +327,7 @@ class Notification(models.Model):
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["next_try_ms"], name="notification_due", condition=Q(next_try_ms__isnull=False)),
+            # Only Warren 1.2 uses this index, each time it creates notifications.
             models.Index(fields=["created_ms"], name="notification_ungrouped", condition=Q(group="")),
             models.Index(fields=["outcome", "channel"], name="notification_outcome"),
             models.Index(

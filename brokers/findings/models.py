@@ -138,7 +138,7 @@ class DetectorRecord(models.Model):
 
 
 class Check(models.Model):
-    """What Warren 1.0 and 1.1 have instead of `DetectorRecord`. They may still be running on this database."""
+    """What Warren 1.0 and 1.1 stored instead of `DetectorRecord`. 1.1 may still be running on this database."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="problem_checks")
     source = models.CharField(max_length=12)

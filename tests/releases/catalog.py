@@ -12,7 +12,7 @@ ROOT = FOLDER.parents[1]
 COMMIT = re.compile(r"[0-9a-f]{7,40}")
 RELEASES = sorted(path.name for path in FOLDER.iterdir() if COMMIT.fullmatch(path.name))
 # The releases whose processes keep running while today's code migrates their database.
-ROLLING = ("ba4dd7e3", "a53e2333", "75d8a28b")
+ROLLING = ("a53e2333", "75d8a28b")
 ENGINES = ("sqlite", "postgresql")
 DATA = "data.tar.xz"
 

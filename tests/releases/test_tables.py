@@ -13,39 +13,19 @@ from tests.releases.catalog import ROLLING, read_data
 from tests.releases.tables import Table, find_breaking_changes, read_tables
 from tests.support.warren.dashboard_server import copy_migrated_database
 
-# 1.1 released these foreign keys, and relies on them. docs/guides/deploy/upgrade.md lists the deletes that 1.0 can't do
-# meanwhile.
-RELEASED_BREAKS = {
-    "ba4dd7e3": {
-        f"{column}: new foreign key blocks deletes from {target}"
-        for column, target in (
-            ("access_trial.plan_id", "access_plan"),
-            ("alerts_recipient.alert_id", "alerts_alert"),
-            ("alerts_recipient.broker_id", "registry_broker"),
-            ("alerts_recipient.channel_id", "alerts_channel"),
-            ("alerts_recipient.notification_id", "alerts_notification"),
-            ("auto_scans_autoscanqueue.broker_id", "registry_broker"),
-            ("auto_scans_autoscanrule.broker_id", "registry_broker"),
-            ("auto_scans_autoscanschedule.broker_id", "registry_broker"),
-            ("dashboards_dashboard.owner_id", "accounts_user"),
-            ("letters_scanbaseline.broker_id", "registry_broker"),
-            ("series_queuepaces.broker_id", "registry_broker"),
-        )
-    }
-}
-BEFORE_1_2 = ("ba4dd7e3", "a53e2333")
-# These releases can't count encrypted messages, so they must not remove a broker that has any.
+# 1.1 can't count encrypted messages, so it must not remove a broker that has any.
 DELIBERATE_BREAKS = {"letters_archivekey.broker_id: new foreign key blocks deletes from registry_broker"}
-# Their scans expire within a day, so this condition never applies to a row that they write.
+# Its scans expire within a day, so this condition never applies to a row that it writes.
 UNREACHABLE = {
     'letters_scan: new unique constraint ("broker_id", "vhost", "queue") WHERE "expires_ms" = 253370764800000'
 }
-# Their jobs have no share key, so they still exclude each other and every job that reads the queue.
+# Its jobs have no share key, so they still exclude each other and every job that reads the queue.
 _LIVE_SOURCE = """("source") WHERE ("state" IN ('queued', 'running', 'waiting', 'paused') AND NOT ("source" = '')"""
 RELAXED = {
     f"jobs_job: removed unique constraint {_LIVE_SOURCE})",
     f'jobs_job: new unique constraint {_LIVE_SOURCE} AND "share_key" IS NULL)',
 }
+KNOWN_CHANGES = {"a53e2333": DELIBERATE_BREAKS | UNREACHABLE | RELAXED}
 
 
 def read_file(path: Path) -> dict[str, Table]:
@@ -72,11 +52,9 @@ def read_used_tables(release: str, scratch: Path) -> dict[str, Table]:
 def test_migrations_keep_what_the_release_uses(release: str, tmp_path: Path) -> None:
     copy_migrated_database(tmp_path / "today")
     found = set(find_breaking_changes(read_used_tables(release, tmp_path / "old"), read_file(tmp_path / "today")))
-    known = RELEASED_BREAKS.get(release, set())
-    if release in BEFORE_1_2:
-        known = known | DELIBERATE_BREAKS | UNREACHABLE | RELAXED
+    known = KNOWN_CHANGES.get(release, set())
     assert not found - known, "\n".join([f"A running {release} would fail:", *sorted(found - known)])
-    assert not known - found, "Remove the repaired entries from RELEASED_BREAKS."
+    assert not known - found, "Remove the repaired entries from KNOWN_CHANGES."
 
 
 def compare(old: str, new: str) -> list[str]:

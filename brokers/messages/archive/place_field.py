@@ -1,6 +1,6 @@
-"""Hides encrypted messages from releases 1.0 and 1.1, which would publish their empty content columns.
+"""Hides encrypted messages from release 1.1, which would publish their empty content columns.
 
-Those releases select rows by the places `here` and `leaving`. A row that points to a segment stores another value for
+That release selects rows by the places `here` and `leaving`. A row that points to a segment stores another value for
 these two. The field translates in both directions, so only raw SQL sees the difference.
 """
 

@@ -44,7 +44,7 @@ def maintain_archive() -> None:
 
 
 def _release_messages_of_ended_jobs() -> None:
-    """If 1.0 or 1.1 cancels an interrupted job, it doesn't see the encrypted messages that the job was sending."""
+    """If Warren 1.1 cancels an interrupted job, it doesn't see the encrypted messages that the job was sending."""
     senders = set(ArchivedMessage.objects.filter(place=Place.LEAVING).values_list("job", flat=True))
     for job_id in Job.objects.filter(pk__in=senders).exclude(state__in=LIVE).values_list("pk", flat=True):
         return_unconfirmed_messages_to_archive(job_id)

@@ -57,7 +57,7 @@ class ArchiveKey(models.Model):
     A queue has several keys after a restore, or if messages were stored while the installation's key was missing.
     """
 
-    # The constraint keeps 1.0 and 1.1 from removing a broker with messages that their confirmation can't count.
+    # The constraint keeps Warren 1.1 from removing a broker with messages that its confirmation can't count.
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_index=False)
     vhost = models.CharField(max_length=1020)
     queue = models.CharField(max_length=1020)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from brokers.alerts.legacy_notifications import adopt_legacy_notifications
 from brokers.alerts.models import Channel, Silence
 from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.core import clock
@@ -24,7 +23,6 @@ from brokers.problems.notifications.resolutions import notify_about_resolutions,
 from brokers.teams.ownership import load_owners
 
 ROUTING_PART = "Notification routing"
-LEGACY_PART = "Notifications from Warren 1.0"
 
 
 def create_due_notifications(now: int | None = None, problems: Sequence[BrokerProblems] | None = None) -> int:
@@ -37,7 +35,6 @@ def create_due_notifications(now: int | None = None, problems: Sequence[BrokerPr
     ended = list(get_ended_silences(now))
     counts: list[int | None] = []
     if channels or get_open_recipients().exists():
-        run_part(LEGACY_PART, 0, adopt_legacy_notifications, default=None)
         record_ended_alerts()
         problems = problems or list_all_problems(now)
         counts += _notify_about_problems(problems, channels, ended, now)

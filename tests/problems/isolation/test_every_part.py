@@ -21,7 +21,7 @@ from brokers.problems.detection.registry import get_detectors, list_detectors
 from brokers.problems.incidents.broker_problems import ESSENTIAL_PARTS, ListPart
 from brokers.problems.incidents.tracking import ACKNOWLEDGMENTS_PART, HISTORY_PART
 from brokers.problems.notifications.audience import TEAMS_PART
-from brokers.problems.notifications.compose import LEGACY_PART, ROUTING_PART
+from brokers.problems.notifications.compose import ROUTING_PART
 from brokers.problems.notifications.firing import SUPPRESSION_PART
 from brokers.problems.notifications.resolutions import RESOLUTION_PART
 from brokers.problems.notifications.schedule import TRACK
@@ -34,7 +34,7 @@ from tests.support.warren.detectors import store_findings
 pytestmark = [pytest.mark.slow, pytest.mark.planted_fault, pytest.mark.parametrize("fault", ["raises", "hangs"])]
 
 # These run once for all brokers.
-SHARED = {ListPart.DUPLICATES, LEGACY_PART}
+SHARED = {ListPart.DUPLICATES}
 # The broker's own alerts pass through these, and wait for the repair.
 CARRY_ALERTS = {ListPart.ALERTS, ListPart.MERGE, ROUTING_PART}
 # Without these, pages can't list the detected problems.
@@ -62,7 +62,6 @@ def list_problems(scene):
         HISTORY_PART,
         TEAMS_PART,
         ROUTING_PART,
-        LEGACY_PART,
     ],
 )
 def test_failing_detector_costs_only_its_own_part(scene, name, fault):
