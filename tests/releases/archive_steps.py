@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import os
 import signal
-import zlib
 from itertools import count
-from pathlib import Path
 
 from brokers.core.older_releases import SILENCE_MS, describe_older_process
 from brokers.messages.archive import conversion, segments, upkeep
 from brokers.messages.archive_storage import insert_messages
 from brokers.messages.archiving import archive_messages
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
-from dashboard.install.backup.restore import restore_backup_from_file
-from tests.install.backup.stored import read_stored, store_each_kind, store_undo
-from tests.support.messages.archive import read_body
+from tests.install.backup.stored import store_undo
 from tests.support.waiting import wait_until
 
 
@@ -53,15 +49,3 @@ def store_copies(vhost: str) -> None:
     copy = Delivery(1, False, b"orders", b"created", b"\0\0", b'{"order": 99}')
     insert_messages(Broker.objects.get(), vhost, "orders.dlq", [copy], "ann", place=Place.COPY)
     store_undo(Broker.objects.get(), "Delete", "undo")
-
-
-def restore_over_newer_messages(backup: str) -> dict[str, list[str]]:
-    """Restore and convert. Return the newer bodies, and the checksums of the backup's."""
-    store_each_kind(Broker.objects.create(name="newer"), "newer")
-    restore_backup_from_file(Path(backup), replace=True)
-    conversion.convert_everything()
-    restored = ArchivedMessage.objects.exclude(broker__name="newer").order_by("pk")
-    return {
-        "newer": sorted(body for broker, _, body in read_stored() if broker == "newer"),
-        "restored": [f"crc32:{zlib.crc32(read_body(row)):08x}" for row in restored],
-    }

@@ -15,7 +15,7 @@ from typing import Any
 
 import psycopg
 
-from tests.releases.catalog import ROOT
+from tests.releases.catalog import ROOT, read_data
 from tests.support.servers.postgres import find_binaries
 
 FAKE_KEY = base64.urlsafe_b64encode(b"fake-key-for-release-fixtures-00")
@@ -24,12 +24,13 @@ _UNPORTABLE = re.compile(rb"^(\\(un)?restrict |SET transaction_timeout ).*\n", r
 
 
 class Installation:
-    """Uses SQLite if `database_url` is empty."""
+    """Uses SQLite if `database_url` is empty. `root` is the source that runs the commands."""
 
-    def __init__(self, data_dir: Path, database_url: str) -> None:
+    def __init__(self, data_dir: Path, database_url: str, root: Path = ROOT) -> None:
         data_dir.mkdir(mode=0o700)
         (data_dir / "secret-keys").write_bytes(FAKE_KEY)
         self.database_url = database_url
+        self._root = root
         self._sqlite_file = data_dir / "warren.sqlite3"
         self._environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "DJANGO_"))},
@@ -65,7 +66,21 @@ class Installation:
 
     def _run_python(self, *arguments: str) -> str:
         done = subprocess.run(
-            [sys.executable, *arguments], cwd=ROOT, env=self._environment, capture_output=True, text=True, check=False
+            [sys.executable, *arguments],
+            cwd=self._root,
+            env=self._environment,
+            capture_output=True,
+            text=True,
+            check=False,
         )
         assert done.returncode == 0, done.stderr[-3000:]
         return done.stdout
+
+
+def create_empty_installation(release: str, source: Path, data_dir: Path, database_url: str) -> None:
+    """Empty the database that a release recorded, which is much faster than applying the release's migrations."""
+    installation = Installation(data_dir, database_url, source)
+    engine = "postgresql" if database_url else "sqlite"
+    installation.import_database(read_data(release)[f"{engine}/database"])
+    installation.manage("flush", "--no-input")
+    (data_dir / "secret-keys").unlink()

@@ -8,7 +8,7 @@ from tests.releases.catalog import ROOT
 from tests.support.installs.downloads import install_once, run_installer
 
 # The published commit, if fixes followed the one that names the recording.
-_PUBLISHED = {"a53e2333": "2ceeec16"}
+_PUBLISHED = {"a53e2333": "2ceeec16", "75d8a28b": "bf3dd498"}
 
 
 def extract_source(release: str) -> Path:

@@ -16,6 +16,7 @@ import pytest
 
 from tests.install.backup.commands import make_key
 from tests.releases.catalog import ROOT
+from tests.releases.installation import create_empty_installation
 from tests.releases.scenarios.dead_letters import run_replay
 from tests.releases.scenarios.program import TIMEOUT_S, Program, connect_program, create_vhost
 from tests.releases.source import extract_source
@@ -24,14 +25,16 @@ from tests.support.warren.dashboard_server import start_dashboard
 
 # The test starts Warren three times, and runs about 15 commands.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+RELEASE = "a53e2333"
 
 
 @pytest.fixture
 def old(any_broker, database_url, tmp_path) -> Iterator[Program]:
     try:
-        source = extract_source("a53e2333")
+        source = extract_source(RELEASE)
     except UnavailableError as error:
         skip_unavailable(f"the source of 1.1, which needs the Git history. {error}")
+    create_empty_installation(RELEASE, source, tmp_path / "data", database_url)
     with create_vhost(any_broker) as vhost:
         environment = {"WARREN_DATABASE_URL": database_url, "WARREN_SECRET_KEYS": make_key()}
         server = start_dashboard(tmp_path / "data", environment=environment, root=source, wait=False)

@@ -19,6 +19,7 @@ import requests
 from tests.alerts.receivers import http_receiver
 from tests.releases.catalog import ROLLING, ROOT
 from tests.releases.differences import find_differences
+from tests.releases.installation import create_empty_installation
 from tests.releases.scenarios.alerts import (
     create_channel,
     create_rule,
@@ -57,7 +58,8 @@ def vhosts(any_broker) -> Iterator[dict[str, str]]:
 
 
 @pytest.fixture
-def old(source, vhosts, any_broker, database_url, tmp_path) -> Iterator[Program]:
+def old(release, source, vhosts, any_broker, database_url, tmp_path) -> Iterator[Program]:
+    create_empty_installation(release, source, tmp_path / "data", database_url)
     with create_vhost(any_broker) as vhost:
         environment = ENVIRONMENT | {"WARREN_DATABASE_URL": database_url}
         server = start_dashboard(tmp_path / "data", environment=environment, root=source)

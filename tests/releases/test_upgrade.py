@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import base64
 import json
+import os
+import sqlite3
 import zlib
+from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from dashboard.install.backup.contents import verify_backup
 from tests.brokers.metrics.series.histories import METRICS
 from tests.releases.catalog import ENGINES, RELEASES, read_data
 from tests.releases.differences import find_differences
 from tests.releases.installation import Installation
+from tests.support.installs.downloads import file_lock
+from tests.support.rabbitmq.brokers import RUN_DIR
 from tests.support.servers.postgres import MISSING, find_binaries
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("engine", ENGINES)]
@@ -58,31 +65,19 @@ def install(request: pytest.FixtureRequest, tmp_path: Path) -> Install:
     return create
 
 
-@pytest.fixture(scope="module")
-def migrate() -> Callable[[Installation, bytes], Installation]:
-    """A function that imports a database and migrates it. Migrating is slow, so each result is reused."""
-    results: dict[tuple[bool, bytes], bytes] = {}
-
-    def run(installation: Installation, database: bytes) -> Installation:
-        key = bool(installation.database_url), database
-        installation.import_database(results.get(key, database))
-        if key not in results:
-            installation.manage("migrate", "--skip-checks")
-            results[key] = installation.export_database()
-        return installation
-
-    return run
-
-
 @pytest.fixture
-def create_target(install: Install, migrate) -> Callable[[str], Installation]:
-    """A function that creates an installation with empty tables, given an engine."""
-    return lambda engine: migrate(install("target", engine), b"")
-
-
-@pytest.fixture
-def upgraded(install: Install, migrate, engine: str, files: dict[str, bytes]) -> Installation:
-    return migrate(install("upgraded", engine), files["database"])
+def upgraded(install: Install, release: str, engine: str, files: dict[str, bytes]) -> Installation:
+    """The release's installation after migrating. That is slow, so the workers of a run share the result."""
+    installation = install("upgraded", engine)
+    result = Path(os.environ[RUN_DIR]) / f"upgraded-{release}-{engine}"
+    with file_lock(result.with_suffix(".lock")):
+        if result.exists():
+            installation.import_database(result.read_bytes())
+        else:
+            installation.import_database(files["database"])
+            installation.call("upgrade_steps:migrate")
+            result.write_bytes(installation.export_database())
+    return installation
 
 
 @pytest.fixture
@@ -128,40 +123,48 @@ def old(install: Install, engine: str, files: dict[str, bytes]) -> Installation:
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_upgrade_keeps_data_and_credentials(upgraded, files, expected) -> None:
-    assert_same_data(upgraded, expected)
-    upgraded.call("sample.credentials:check_credentials", json.loads(files["credentials.json"]))
+    actual, later = upgraded.call("upgrade_steps:read_and_use", json.loads(files["credentials.json"]))
+    assert_same_data(actual, expected)
 
     # Days later, all raw polls and the hourly rollups are still there.
-    before, later = expected["long_history"], upgraded.call("sample.history:extend_long_history")
+    before = expected["long_history"]
     assert later["raw"] == before["raw"]
     assert later["hour"]["top"] == before["hour"]["top"]
     assert later["hour"]["times"][:-1] == before["hour"]["times"][:-1]
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_backup_before_the_upgrade_restores_into_the_other_engine(
-    old, engine, expected, create_target, tmp_path
-) -> None:
-    old.manage("backup", str(tmp_path / "backup"))
-    assert_restores(create_target("postgresql" if engine == "sqlite" else "sqlite"), tmp_path / "backup", expected)
-
-
 @pytest.mark.parametrize("release", WITH_BACKUPS)
-def test_released_backup_restores(files, engine, expected, create_target, tmp_path) -> None:
-    (tmp_path / "backup").write_bytes(files["backup"])
-    assert_restores(create_target(engine), tmp_path / "backup", expected)
+def test_backup_before_the_upgrade_equals_the_released_backup(old, files, tmp_path) -> None:
+    (tmp_path / "released").write_bytes(files["backup"])
+    old.manage("backup", str(tmp_path / "today"))
+    assert read_backup(tmp_path / "today") == read_backup(tmp_path / "released")
+
+
+def read_backup(path: Path) -> dict[str, Counter[Any]]:
+    """Return the schema and the rows in any order, without the times at which the file was written."""
+    queries = {name: f'SELECT * FROM "{name}"' for name in verify_backup(path).tables}
+    queries["django_migrations"] = "SELECT app, name FROM django_migrations"
+    queries["sqlite_master"] = "SELECT name, sql FROM sqlite_master"
+    with closing(sqlite3.connect(path)) as file:
+        return {name: Counter(file.execute(query)) for name, query in queries.items()}
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_old_backup_keeps_newer_encrypted_messages(old, files, engine, expected, create_target, tmp_path) -> None:
-    backup = tmp_path / "backup"
+def test_backup_restores_over_newer_messages_and_into_both_engines(
+    old, files, engine, expected, install, tmp_path
+) -> None:
+    backup, migrated = tmp_path / "backup", tmp_path / "migrated"
     if "backup" in files:
         backup.write_bytes(files["backup"])
     else:
         old.manage("backup", str(backup))
-    result = create_target(engine).call("archive_steps:restore_over_newer_messages", str(backup))
+    result = install("newer", engine).call("upgrade_steps:restore_over_newer_messages", str(backup), str(migrated))
     assert result["newer"] == ["newer copy", "newer message", "newer undo"]
     assert result["restored"] == list_archive_checksums(expected)
+
+    for target in ENGINES:
+        actual = install(target, target).call("upgrade_steps:restore_and_read", str(migrated))
+        assert_same_data(actual, expected, audited="backup.restore", changed=CHANGED_BY_RESTORE)
 
 
 def list_archive_checksums(expected: dict[str, Any]) -> list[str]:
@@ -174,22 +177,16 @@ def list_archive_checksums(expected: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_upgraded_database_moves_to_postgresql(upgraded, expected, create_target) -> None:
-    moved = create_target("postgresql")
+def test_upgraded_database_moves_to_postgresql(upgraded, expected, install) -> None:
+    moved = install("moved", "postgresql")
     assert "registry_broker" in upgraded.manage("move-to", moved.database_url)
-    assert_same_data(moved, expected, audited="backup.move")
-
-
-def assert_restores(installation: Installation, backup: Path, expected: dict[str, Any]) -> None:
-    assert "Restored:" in installation.manage("restore", str(backup))
-    assert_same_data(installation, expected, audited="backup.restore", changed=CHANGED_BY_RESTORE)
+    assert_same_data(moved.call("sample.database:read_sample"), expected, audited="backup.move")
 
 
 def assert_same_data(
-    installation: Installation, expected: dict[str, Any], *, audited: str = "", changed: frozenset[str] = frozenset()
+    actual: dict[str, Any], expected: dict[str, Any], *, audited: str = "", changed: frozenset[str] = frozenset()
 ) -> None:
     """Compare all values except those in `changed`. `audited` is the action of the one new audit entry."""
-    actual = installation.call("sample.database:read_sample")
     if audited:
         entry = {name: values.pop() for name, values in actual["tables"]["accounts_auditentry"].items()}
         assert entry["action"] == audited

@@ -1,0 +1,67 @@
+"""What `test_upgrade.py` runs with today's code. Each function gets its own process."""
+
+from __future__ import annotations
+
+import sqlite3
+import zlib
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+from django.db import connections
+
+from brokers.messages.archive.conversion import convert_everything
+from brokers.messages.models import ArchivedMessage
+from brokers.registry.models import Broker
+from dashboard.install.backup import contents, restore
+from dashboard.install.backup.replacement import replace_all_rows
+from tests.install.backup.commands import run
+from tests.install.backup.stored import read_stored, store_each_kind
+from tests.releases.sample.credentials import check_credentials
+from tests.releases.sample.database import read_sample
+from tests.releases.sample.history import extend_long_history
+from tests.support.messages.archive import read_body
+
+
+def migrate() -> None:
+    run("migrate")
+
+
+def read_and_use(credentials: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return all data, and the long history after more days of polls."""
+    sample = read_sample()
+    check_credentials(credentials)
+    return sample, extend_long_history()
+
+
+def restore_and_read(backup: str) -> dict[str, Any]:
+    assert "Restored:" in run("restore", backup)
+    return read_sample()
+
+
+def restore_over_newer_messages(backup: str, migrated: str) -> dict[str, list[str]]:
+    """Restore and convert. Return the newer bodies, and the checksums of the backup's."""
+    migrate()
+    store_each_kind(Broker.objects.create(name="newer"), "newer")
+    _restore_and_save_migrated_copy(Path(backup), Path(migrated))
+    convert_everything()
+    restored = ArchivedMessage.objects.exclude(broker__name="newer").order_by("pk")
+    return {
+        "newer": sorted(body for broker, _, body in read_stored() if broker == "newer"),
+        "restored": [f"crc32:{zlib.crc32(read_body(row)):08x}" for row in restored],
+    }
+
+
+def _restore_and_save_migrated_copy(backup: Path, migrated: Path) -> None:
+    """A restore spends most of its time migrating a temporary copy. Save that copy as a backup, for more restores."""
+
+    def save_and_replace(alias: str, **options: Any) -> Any:
+        with closing(sqlite3.connect(migrated)) as file:
+            connections[alias].connection.backup(file)
+            file.execute("DROP TABLE warren_backup")
+        return replace_all_rows(alias, **options)
+
+    with patch.object(restore, "replace_all_rows", save_and_replace):
+        assert "Restored:" in run("restore", backup, "--replace")
+    contents.finalize_backup(migrated, contents.verify_backup(backup).keys)
