@@ -63,8 +63,9 @@ def store_notified_alerts(apps) -> None:
 
 
 def adopt_notifications() -> None:
-    migration = import_module("brokers.alerts.migrations.0020_adopt_ungrouped_notifications")
-    migration.adopt_notifications(current_apps, SimpleNamespace(connection=connection))
+    name = "0020_adopt_ungrouped_notifications"
+    apps = MigrationExecutor(connection).loader.project_state(("alerts", name)).apps
+    import_module(f"brokers.alerts.migrations.{name}").adopt_notifications(apps, SimpleNamespace(connection=connection))
 
 
 @pytest.mark.slow
