@@ -6,15 +6,17 @@ import os
 import signal
 from itertools import count
 
-from brokers.core.older_releases import SILENCE_MS, describe_older_process
+from django.db.models import F
+
+from brokers.core.older_releases import SILENCE_MS
 from brokers.messages.archive import conversion, segments, upkeep
 from brokers.messages.archive_storage import insert_messages
 from brokers.messages.archiving import archive_messages
 from brokers.messages.models import Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
+from dashboard.core.config.keys.models import ProcessKeys
 from tests.install.backup.stored import store_undo
-from tests.support.waiting import wait_until
 
 
 def archive(vhost: str, max_count: int) -> None:
@@ -38,8 +40,8 @@ def convert_until_killed() -> None:
         if rows and next(numbers) == 3:
             os.kill(os.getpid(), signal.SIGKILL)
 
-    # A process that was slow to stop leaves its row behind.
-    wait_until(lambda: not describe_older_process(), SILENCE_MS / 1000, "the end of 1.1")
+    # A process that was slow to stop leaves its row behind. Age the row instead of waiting for it to expire.
+    ProcessKeys.objects.update(seen_ms=F("seen_ms") - SILENCE_MS)
     segments.SEGMENT_MESSAGES = 1
     conversion.write_rows_to_segments = write_and_die
     upkeep.convert_old_rows()

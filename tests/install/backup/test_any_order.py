@@ -10,6 +10,7 @@ import shutil
 import tempfile
 from collections import Counter
 from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from dashboard.accounts.models import AuditEntry
+from dashboard.install.backup import rows as backup_rows
 from dashboard.install.checks.key_check import check_key_matches_database
 from tests.install.backup.commands import add_user, create_token, dump_database, is_accepted, run, store_secrets
 from tests.install.backup.conftest import use_database
@@ -159,6 +161,14 @@ class Recovery(RuleBasedStateMachine):
     def no_audit_entry_is_lost_or_renumbered(self) -> None:
         previous, self.entries = self.entries, set(AuditEntry.objects.values_list("id", "at", "action"))
         assert previous <= self.entries
+
+
+@pytest.fixture(autouse=True)
+def _build_models_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A run never changes its schema, and building the models takes a third of each backup."""
+    monkeypatch.setattr(
+        backup_rows, "get_models_from_applied_migrations", cache(backup_rows.get_models_from_applied_migrations)
+    )
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
