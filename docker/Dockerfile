@@ -1,4 +1,10 @@
 # By default, runs `warren up` with SQLite in the /data volume. A command such as `run web` runs one process type.
+
+# Debian 13's SQLite has the WAL-reset bug, which can corrupt the database. py-rattler is conda's client library.
+FROM python:3.13-slim AS sqlite
+COPY docker/fetch_sqlite.py ./
+RUN pip install --no-cache-dir py-rattler==0.30.0 && python fetch_sqlite.py /opt/sqlite
+
 FROM python:3.13-slim AS build
 WORKDIR /source
 RUN python -m venv --without-pip /opt/warren
@@ -27,6 +33,9 @@ ENV PATH=/opt/warren/bin:$PATH \
     WARREN_DATA_DIR=/data \
     WARREN_HOST=0.0.0.0 \
     WARREN_STATIC_DIR=/opt/warren/pages/static
+COPY --from=sqlite /opt/sqlite /opt/sqlite
+RUN echo /opt/sqlite >/etc/ld.so.conf.d/00-sqlite.conf && ldconfig \
+    && python -c 'import sqlite3; assert sqlite3.sqlite_version_info >= (3, 51, 3), sqlite3.sqlite_version'
 COPY --from=build /opt/warren /opt/warren
 RUN install --directory --owner=10001 --group=10001 --mode=0700 /data
 USER 10001:10001

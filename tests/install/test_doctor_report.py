@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 import time
 from collections.abc import Iterator
 from io import StringIO
@@ -9,11 +10,12 @@ from typing import Any
 
 import pytest
 from django.core.management import call_command
+from django.db import connection
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
 from brokers.polling.models import PollState
-from dashboard.install.checks import broker_check, process_health
+from dashboard.install.checks import broker_check, process_health, service_checks
 from tests.brokers.jobs.conftest import make_worker, worker
 from tests.support.builders import make_broker
 from tests.support.messages.dead_letters import register_test_broker
@@ -35,6 +37,7 @@ def _running(settings: Any, monkeypatch: pytest.MonkeyPatch, worker: Worker) -> 
 
     monkeypatch.setattr(process_health.answer, "apply_async", deliver)
     monkeypatch.setattr(broker_check, "_SECONDS", 60.0)
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 51, 3))
     with misbehaving_server(respond_with({})) as web:
         settings.WARREN_HOST, settings.WARREN_PORT, settings.WARREN_LEAST_ROOM_MB = "127.0.0.1", web.port, 0
         yield
@@ -69,6 +72,19 @@ def test_healthy_report_has_one_line_per_component(any_broker: TestBroker) -> No
     assert list(dict.fromkeys(line.partition(":")[0] for line in lines)) == [f"ok     {part}" for part in parts]
     assert verdict == "All checks passed."
     assert not Job.objects.exists()
+
+
+@pytest.mark.skipif(connection.vendor != "sqlite", reason="a bug of SQLite")
+def test_sqlite_with_the_wal_reset_bug_is_only_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+    fixed = [(3, 44, 6), (3, 50, 7), (3, 51, 3), (3, 53, 0)]
+    affected = [(3, 40, 1), (3, 44, 5), (3, 46, 1), (3, 50, 6), (3, 51, 2)]
+    for version in fixed + affected:
+        monkeypatch.setattr(sqlite3, "sqlite_version_info", version)
+        assert any(service_checks.check_sqlite_version()) == (version in affected), version
+    out = StringIO()
+    call_command("doctor", stdout=out)
+    assert "warn   SQLite: " in out.getvalue()
+    assert out.getvalue().endswith("All checks passed.\nSee the warning above.\n")
 
 
 def test_report_mentions_rejected_credentials() -> None:

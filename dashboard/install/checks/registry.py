@@ -62,6 +62,7 @@ CHECKS = (
         is_transient=True,
         public=("The database is responding.", "The database is not responding. See Warren's log."),
     ),
+    Check("sqlite", "dashboard.install.checks.service_checks.check_sqlite_version", warns=Stage.DOCTOR),
     Check(
         "bundled database",
         "dashboard.install.checks.bundled_database.check_bundled_database_responds",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterator
 
 from django.conf import settings
@@ -21,6 +22,9 @@ from dashboard.install.supervisor.start_checks import STORAGE_REMEDY, describe_d
 
 # The maximum clock skew. Each machine computes due times and ages with its own clock.
 _MOST_APART_S = 2.0
+# The SQLite release that fixed the WAL-reset bug, and its backports: https://sqlite.org/wal.html#walresetbug
+_WAL_RESET_FIX = (3, 51, 3)
+_WAL_RESET_BACKPORTS = {(3, 44): (3, 44, 6), (3, 50): (3, 50, 7)}
 
 
 # New migrations only arrive with a restart, so a positive result can be cached.
@@ -44,6 +48,18 @@ def describe_database_error(error: Exception) -> Finding:
         if connection.vendor == "sqlite"
         else "Check that the database server is running, and check the host, user and password in WARREN_DATABASE_URL.",
     )
+
+
+def check_sqlite_version() -> Iterator[Finding]:
+    version = sqlite3.sqlite_version_info
+    if connection.vendor == "sqlite" and version < _WAL_RESET_BACKPORTS.get(version[:2], _WAL_RESET_FIX):
+        yield Finding(
+            "SQLite",
+            f"Version {sqlite3.sqlite_version} has a rare bug that can corrupt the database (the WAL-reset bug), "
+            "unless your distribution has patched it.",
+            "Use a Python with SQLite 3.51.3 or later, Warren's container image, or PostgreSQL. Keep regular backups.",
+            is_warning=True,
+        )
 
 
 def check_migrations() -> Finding:
