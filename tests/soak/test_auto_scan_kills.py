@@ -18,9 +18,10 @@ from brokers.messages.auto_scans.models import AutoScanQueue
 from brokers.messages.auto_scans.scheduler import RETRY_MS
 from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
+from tests.soak.size import choose_size
 from tests.support.messages.dead_letters import run_job_inline
 
-CYCLES = 200
+CYCLES = choose_size(40, full=200)
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
 
@@ -53,7 +54,14 @@ def test_killed_automatic_scans_lose_and_reorder_nothing(broker, vhost, transact
         site.declare(f"{kind}.short.dlq", 40, kind)
         # More than a manual scan reads on one channel, and more than a quorum queue's default prefetch.
         site.declare(f"{kind}.long.dlq", 2200, kind)
-    for cycle in range(CYCLES):
+
+    def has_enough() -> bool:
+        return min(kills["classic"], kills["quorum"], *(scans[queue] for queue in site.published)) >= CYCLES // 20
+
+    # On a busy machine, more kills come too early or too late.
+    for cycle in range(5 * CYCLES):
+        if cycle >= CYCLES and has_enough():
+            break
         if cycle % 20 == 0:
             site.poll()
         # Every queue has changed. Don't wait for the statistics to show that.
@@ -77,7 +85,7 @@ def test_killed_automatic_scans_lose_and_reorder_nothing(broker, vhost, transact
     for queue in site.published:
         site.assert_intact(queue)
     print(f"RabbitMQ {broker.version}: {scans.total()} complete scans, killed while holding: {dict(kills)}")
-    assert min(kills["classic"], kills["quorum"], *(scans[queue] for queue in site.published)) >= 10
+    assert has_enough()
     assert not ArchivedMessage.objects.exists()
     assert broker.api("GET", f"policies/{vhost}") == []
     site.connection.close()

@@ -114,17 +114,17 @@ def test_misbehaving_brokers_do_not_delay_healthy_ones(any_broker: TestBroker, w
         while (
             PollState.objects.filter(broker__name__in=bad, failures__gte=2).count() < len(bad)
             or min(Snapshot.objects.filter(broker_id=broker.id).count() for broker in healthy) < 5
+            # On a busy machine, a request can time out before it shows its own fault.
+            or not all(any(says in detail for detail in said[name]) for name, (_, _, says) in bad.items())
         ):
             tasks.dispatch()
             for state in PollState.objects.filter(broker__name__in=bad).select_related("broker"):
                 said[state.broker.name].add(state.error_detail)
-            assert time.monotonic() < end, list(PollState.objects.values_list("broker__name", "failures"))
+            assert time.monotonic() < end, (said, list(PollState.objects.values_list("broker__name", "failures")))
             time.sleep(0.1)
         worker.end()
     # One answer may be late on a busy machine.
     assert not PollState.objects.filter(broker__in=healthy, failures__gte=UNREACHABLE_FAILURES).exists()
-    for name, (_, _, says) in bad.items():
-        assert any(says in detail for detail in said[name]), said[name]
     assert not Snapshot.objects.exclude(broker__in=healthy).exists()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from base64 import b64encode
 from contextlib import ExitStack
 from pathlib import Path
@@ -21,6 +20,7 @@ from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.servers.certificates import CertificatePair, make_certificate, make_server_context
 from tests.support.servers.prometheus_proxy import PrometheusProxy, run_prometheus_proxy
+from tests.support.waiting import wait_until
 
 pytest_plugins = ["tests.support.rabbitmq.local_cluster"]
 # Some tests start their own nodes.
@@ -119,15 +119,14 @@ def test_each_node_can_have_its_own_url(
             for node in local_cluster.nodes
         ]
         row = add_broker(broker, [proxy.url for proxy in proxies], prometheus_ca_pem=authority.cert_pem)
-        for _ in range(60):
-            assert tick(row) is poll.PollOutcome.STORED
-            if load_latest_snapshot(row).complete:
-                break
-            time.sleep(1)
-            # On a busy machine, a node's identity request can time out.
+
+        def has_every_node() -> bool:
+            # On a busy machine, a node's identity request or metrics request can time out.
             PollState.objects.filter(broker=row).update(capabilities_ms=0)
-        assert load_latest_snapshot(row).complete
-        nodes = load_latest_snapshot(row).table(Kind.NODE)
-        assert nodes.column("received").tolist() == [0, 0, 0]
+            assert tick(row) is poll.PollOutcome.STORED
+            snapshot = load_latest_snapshot(row)
+            return snapshot.complete and snapshot.table(Kind.NODE).column("received").tolist() == [0, 0, 0]
+
+        wait_until(has_every_node, 60, "a complete poll with each node's counters")
         for proxy in proxies:
             assert any("queue_coarse_metrics" in path for path in proxy.asked)

@@ -28,6 +28,7 @@ from dashboard.install.checks.key_check import check_key_matches_database
 from tests.install.backup.commands import add_user, create_token, dump_database, is_accepted, run, store_secrets
 from tests.install.backup.conftest import use_database
 from tests.releases.sample.encrypted import read_encrypted_values
+from tests.soak.size import choose_size
 
 # Each seed runs 180 steps through the real commands, which is slow on a shared core.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -171,7 +172,7 @@ def _build_models_once(monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", choose_size([1], full=[1, 2, 3]))
 def test_recovery_is_safe_in_any_order(empty_file: Path, seed: int) -> None:
     totals: Counter[str] = Counter()
     options = hypothesis.settings(
