@@ -38,6 +38,7 @@ BENCH_ARGS ?=
 # Extra arguments for the scorecard: make scorecard SCORECARD_ARGS="--help"
 SCORECARD_ARGS ?=
 
+QUICK_PYTEST := $(BIN)/python -m pytest --quiet -m "not slow and not gate"
 QUICK_LINTERS := lint-style lint-imports lint-markup
 LINTERS := $(QUICK_LINTERS) lint-types
 
@@ -67,11 +68,11 @@ test: setup ## Run the quick linters and tests; needs only RabbitMQ and Chromium
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 test-quick $(QUICK_LINTERS)
 
 test-quick: test-needs test-bytecode test-database
-	@$(BIN)/python -m pytest -n $(WORKERS) -m "not slow and not gate" --quiet -rfE $(PYTEST_ARGS)
+	@$(QUICK_PYTEST) -n $(WORKERS) -rfE $(PYTEST_ARGS)
 
 # In a fresh clone, every worker would otherwise compile all tests at the same time. The workers report any errors.
 test-bytecode:
-	@[ -d tests/accounts/__pycache__ ] || $(BIN)/python -m pytest --collect-only --quiet >/dev/null 2>&1 || true
+	@[ -d tests/accounts/__pycache__ ] || $(QUICK_PYTEST) --collect-only >/dev/null 2>&1 || true
 
 test-database:
 	@$(BIN)/python -c 'from tests.support.warren.dashboard_server import migrate_once; migrate_once()'

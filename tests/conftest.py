@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -15,12 +16,13 @@ import pytest_timeout
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
+from hypothesis.internal.conjecture import providers
 
 from brokers.core import by_broker
 from brokers.metrics.series import snapshots
 from dashboard.accounts.api import streaming
 from dashboard.charts.queries import series as chart_series
-from tests.support.examples import scale_examples
+from tests.support.examples import USES_ALL_EXAMPLES, scale_examples
 from tests.support.guards import loopback_only
 from tests.support.installs.downloads import skip_unavailable
 from tests.support.rabbitmq import brokers
@@ -37,6 +39,9 @@ hypothesis.settings.register_profile(
     suppress_health_check=[hypothesis.HealthCheck.too_slow],
 )
 hypothesis.settings.load_profile("patient")
+if not USES_ALL_EXAMPLES:
+    # Hypothesis would first parse each of Warren's modules for constants, which takes longer than the property tests.
+    providers.is_local_module_file = lambda _path: False
 
 pytest_plugins = [
     "tests.support.warren.dashboard_server",
@@ -53,6 +58,8 @@ pytest_plugins = [
 
 # Fixtures that start or need whole programs.
 _SLOW = {"own_broker", "production_broker", "local_cluster", "make_dashboard", "shop_dashboard"}
+_QUICK_MARKERS = "not slow and not gate"
+_NOT_QUICK_FILE = re.compile(rb"^pytestmark = .*(mark\.(slow|gate|faults)|SOAK_MARKS)\b", re.MULTILINE)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -70,6 +77,13 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     """Stop the brokers that the session started."""
     if not hasattr(config, "workerinput") and brokers.RUN_DIR in os.environ:
         brokers.stop_session_brokers(Path(os.environ.pop(brokers.RUN_DIR)))
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Keep `make test` from importing the files whose tests it would all deselect."""
+    if config.option.markexpr == _QUICK_MARKERS and collection_path.match("test_*.py"):
+        return bool(_NOT_QUICK_FILE.search(collection_path.read_bytes())) or None
+    return None
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -159,7 +173,7 @@ def watcher(request: pytest.FixtureRequest, vhost: str) -> Iterator[tuple[str, s
 
 @pytest.fixture(scope="session")
 def django_db_modify_db_settings() -> None:
-    """Start from a migrated SQLite file, so that migrations run once instead of once per worker."""
+    """Start from a copy of an empty SQLite database."""
     from tests.support.warren.dashboard_server import copy_migrated_database  # noqa: PLC0415 - pytest must load plugins first
 
     if connection.vendor == "sqlite":

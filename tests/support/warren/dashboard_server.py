@@ -222,7 +222,11 @@ def copy_migrated_database(target: Path) -> None:
 
 def migrate_once() -> Path:
     """Return an empty database. It is kept between test runs until a migration or a dependency changes."""
-    sources = [_ROOT / "requirements.txt", _ROOT / "dashboard" / "settings.py"]
+    sources = [
+        _ROOT / "requirements.txt",
+        _ROOT / "dashboard/settings.py",
+        _ROOT / "dashboard/install/empty_database.py",
+    ]
     sources += sorted(file for app in ("brokers", "dashboard") for file in _ROOT.glob(f"{app}/**/migrations/*.py"))
     digest = hashlib.sha256(b"".join(bytes(file) + file.read_bytes() for file in sources)).hexdigest()[:16]
     template = _run_once(_ROOT / ".pytest_cache" / f"database-{digest}", "migrate", "--verbosity=0")
