@@ -20,6 +20,7 @@ _PACKAGES = {
     "access": ("access_audit", "usage_churn"),
     "alerts": ("alert_rules", "problem_list", "usual_range"),
     "cluster": ("definitions_import", "load_pace", "probe_agreement"),
+    "install": ("first_run",),
     "messages": (
         "archive_pace",
         "check_cost",

@@ -31,7 +31,7 @@ def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
     """Return this checkout and then the baseline, if any, by label. A revision is unpacked under `folder`."""
     checkouts = {"this version": ROOT}
     if against:
-        root = Path(against).resolve() if Path(against).is_dir() else _unpack_revision(against, folder / "baseline")
+        root = Path(against).resolve() if Path(against).is_dir() else unpack_revision(against, folder / "baseline")
         if not (root / "brokers" / "metrics").is_dir():
             sys.exit(f"{against} is not Warren 1.0 or later.")
         checkouts[against] = root
@@ -53,7 +53,7 @@ def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: objec
     return json.loads(output.splitlines()[-1])
 
 
-def _unpack_revision(revision: str, folder: Path) -> Path:
+def unpack_revision(revision: str, folder: Path) -> Path:
     archive = subprocess.run(["git", "archive", revision], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         sys.exit(f"{revision} is neither a folder nor a git revision: {archive.stderr.decode().strip()}")
