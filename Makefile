@@ -38,11 +38,10 @@ BENCH_ARGS ?=
 # Extra arguments for the scorecard: make scorecard SCORECARD_ARGS="--help"
 SCORECARD_ARGS ?=
 
-QUICK_PYTEST := $(BIN)/python -m pytest --quiet -m "not slow and not gate"
 QUICK_LINTERS := lint-style lint-imports lint-markup
 LINTERS := $(QUICK_LINTERS) lint-types
 
-.PHONY: help setup runtime run demo test test-quick test-needs test-bytecode test-database gate gate-needs release-check
+.PHONY: help setup runtime run demo test test-quick test-needs test-database gate gate-needs release-check
 .PHONY: soak lint $(LINTERS) docs reference bench scorecard screenshots lock clean
 
 help: ## List the targets
@@ -67,13 +66,10 @@ demo: runtime ## Run Warren with its own RabbitMQ and sample traffic
 test: setup ## Run the quick linters and tests; needs only RabbitMQ and Chromium
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 test-quick $(QUICK_LINTERS)
 
-test-quick: test-needs test-bytecode test-database
-	@$(QUICK_PYTEST) -n $(WORKERS) -rfE $(PYTEST_ARGS)
+test-quick: test-needs test-database
+	@$(BIN)/python -m pytest -n $(WORKERS) -m "not slow and not gate" --quiet -rfE $(PYTEST_ARGS)
 
-# In a fresh clone, every worker would otherwise compile all tests at the same time. The workers report any errors.
-test-bytecode:
-	@[ -d tests/accounts/__pycache__ ] || $(QUICK_PYTEST) --collect-only >/dev/null 2>&1 || true
-
+# In a fresh clone, this also compiles the modules that every worker would otherwise compile at the same time.
 test-database:
 	@$(BIN)/python -c 'from tests.support.warren.dashboard_server import migrate_once; migrate_once()'
 

@@ -7,6 +7,7 @@ import os
 import re
 import tempfile
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import hypothesis
@@ -59,6 +60,8 @@ pytest_plugins = [
 # Fixtures that start or need whole programs.
 _SLOW = {"own_broker", "production_broker", "local_cluster", "make_dashboard", "shop_dashboard"}
 _QUICK_MARKERS = "not slow and not gate"
+_QUICK_STATISTICS_MS = 500
+_BROKER_STARTER = ThreadPoolExecutor(1)
 _NOT_QUICK_FILE = re.compile(rb"^pytestmark = .*(mark\.(slow|gate|faults)|SOAK_MARKS)\b", re.MULTILINE)
 
 
@@ -71,11 +74,16 @@ def pytest_configure(config: pytest.Config) -> None:
     (folder / "pid").write_text(str(os.getpid()))
     os.environ[brokers.RUN_DIR] = str(folder)
     brokers.choose_source()
+    if config.option.markexpr == _QUICK_MARKERS and config.args_source is config.ArgsSource.TESTPATHS:
+        # Start the brokers while the workers collect. After a failure, the first test tries again and reports it.
+        for version in brokers.list_broker_versions():
+            _BROKER_STARTER.submit(brokers.get_test_broker, version, _QUICK_STATISTICS_MS)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
     """Stop the brokers that the session started."""
     if not hasattr(config, "workerinput") and brokers.RUN_DIR in os.environ:
+        _BROKER_STARTER.shutdown(cancel_futures=True)
         brokers.stop_session_brokers(Path(os.environ.pop(brokers.RUN_DIR)))
 
 
@@ -114,14 +122,8 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: pytest_timeout.Setting
     return pytest_timeout.pytest_timeout_set_timer(item, settings._replace(timeout=scale_timeout(settings.timeout)))
 
 
-def pytest_sessionstart() -> None:
-    """Collect garbage rarely. With the default threshold, it takes a noticeable part of a run."""
-    gc.set_threshold(50_000)
-
-
 def pytest_collection_finish() -> None:
     """Exclude the collected modules and tests from garbage collection, since they live until the end."""
-    gc.collect()
     gc.freeze()
 
 
@@ -224,4 +226,4 @@ def _get_running_broker(request: pytest.FixtureRequest, version: str) -> TestBro
     # Slow tests compare lag, rates and states with the truth, so they need the interval that users' brokers have.
     if any(item.get_closest_marker("slow") for item in request.session.items):
         return brokers.get_test_broker(version)
-    return brokers.get_test_broker(version, statistics_interval_ms=500)
+    return brokers.get_test_broker(version, _QUICK_STATISTICS_MS)

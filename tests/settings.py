@@ -7,10 +7,14 @@ is set, they run on that server instead, in a database that they create and drop
 from __future__ import annotations
 
 import atexit
+import gc
 import os
 import shutil
 import tempfile
 from pathlib import Path
+
+# With the default threshold, collecting garbage takes a noticeable part of the imports and of a run.
+gc.set_threshold(200_000)
 
 _TESTS_OWN = ("WARREN_TEST_",)
 for _name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith(_TESTS_OWN)]:
