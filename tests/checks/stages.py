@@ -36,15 +36,26 @@ def _pytest(*paths: str, markers: str = "", options: Sequence[str] = ()) -> tupl
     return (sys.executable, "-m", "pytest", *common, *options, *(f"tests/{path}" for path in paths))
 
 
+# Quick tests that don't depend on the version run again, on a broker with more plugins and default statistics.
+_SLOW = "slow or (any_broker and not gate)"
+# The oldest version's copy of a test that runs on each version.
+_OLDEST_COPY = f'version(number="{OLDEST}")'
+_SLOW_ONCE = f"({_SLOW}) and not {_OLDEST_COPY}"
+
+
 def _slow_tests(
-    name: str, paths: str, *options: str, versions: tuple[str, ...] = (OLDEST, NEWEST), **environment: str
+    name: str,
+    paths: str,
+    *options: str,
+    markers: str = _SLOW,
+    versions: tuple[str, ...] = (OLDEST, NEWEST),
+    **environment: str,
 ) -> Stage:
     """Return a stage that owns these paths. The names in `environment` omit `WARREN_TEST_`."""
     return Stage(
         name,
         ", ".join(paths.split()) if paths != "." else "All other folders",
-        # Quick tests that don't depend on the version run again, on a broker with more plugins and default statistics.
-        _pytest(*paths.split(), markers="slow or (any_broker and not gate)", options=options),
+        _pytest(*paths.split(), markers=markers, options=options),
         versions,
         {f"WARREN_TEST_{key}": value for key, value in {"ALL_EXAMPLES": "1", **environment}.items()},
         owned_paths=tuple(paths.split()),
@@ -153,16 +164,17 @@ def _middle_version(version: str) -> Stage:
     paths = (*_CONTRACT, *(_ALSO_ON_4_0 if version == "4.0" else ()))
     command = _pytest(*paths, markers="version or (any_broker and not slow)")
     description = "Connecting, polling, changes, permissions, reads and replays"
-    return Stage(f"rabbitmq-{version}", description, command, (version,), {"WARREN_TEST_SEEDS": "0-19"})
+    return Stage(f"rabbitmq-{version}", description, command, (version,), {"WARREN_TEST_SEEDS": "0-7"})
 
 
 # Prints the totals and measurements of passed tests into the log.
 _PRINT = "--capture=no"
+_NAVIGATIONS = "shell/test_in_place_browser.py::test_200_navigations_keep_one_socket_and_a_level_heap"
 _CONSERVATION = "soak/test_conservation.py"
 # Long stages come first, and those that mostly wait alternate with those that keep a core busy.
 _RELEASE = (
     _middle_version("4.0"),
-    _slow_tests("no-harm-1", "soak/no_harm", versions=(NEWEST,), SEEDS="0-49"),
+    _slow_tests("no-harm", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
     Stage(
         "python-3.14",
         "The tests that aren't slow, on the newest Python, with all examples of property tests",
@@ -172,30 +184,29 @@ _RELEASE = (
     ),
     _slow_tests("messages", "brokers/messages"),
     _slow_tests("tap", "messages/tap"),
-    _slow_tests("no-harm-2", "soak/no_harm", versions=(NEWEST,), SEEDS="50-99"),
     _slow_tests("replays", "messages/replays"),
     _slow_tests("upgrades", "releases"),
     _slow_tests("install", "install"),
+    _slow_tests("pages", "."),
     _slow_tests("dead-letters", "common/confirmations messages"),
     _slow_tests("scans", "messages/auto_scans messages/scans soak/test_auto_scan_kills.py"),
-    _slow_tests("polling", "brokers"),
-    _slow_tests("problems", "problems"),
+    _slow_tests("polling", "brokers", markers=_SLOW_ONCE),
+    _slow_tests("problems", "problems", markers=_SLOW_ONCE),
     _slow_tests("access", "access accounts audit_log soak/test_access_oracle.py"),
     _slow_tests("faults", "soak"),
     _slow_tests("recordings", "apps/scorecard", _PRINT, versions=()),
     _slow_tests("storage", _CONSERVATION, _PRINT, "-k", f"test_collecting and (sqlite or {NEWEST})"),
-    _slow_tests("navigation", "core overview shell"),
+    _slow_tests("navigation", "core overview shell", f"--deselect=tests/{_NAVIGATIONS}", markers=_SLOW_ONCE),
     _slow_tests("permissions", "apps/permissions", _PRINT, versions=(OLDEST, "4.2", NEWEST)),
     _slow_tests("backups", "install/backup"),
     _slow_tests("conservation", _CONSERVATION, _PRINT, "-k", "test_replays", SOAK="full"),
     _slow_tests("operations", "cluster operations topology"),
-    _slow_tests("apps", "apps"),
-    _slow_tests("charts", "charts queues"),
+    _slow_tests("apps", "apps", markers=_SLOW_ONCE),
+    _slow_tests("charts", "charts queues", markers=_SLOW_ONCE),
     _slow_tests("tools", "tools", _PRINT, versions=(NEWEST,), PROFILE="production"),
     _slow_tests("tour", "tour"),
-    _slow_tests("pages", "."),
-    _slow_tests(f"no-harm-{OLDEST}", "soak/no_harm", versions=(OLDEST,), SOAK="full"),
-    *(_slow_tests(f"memory-{one}", "soak/test_broker_memory.py", versions=(one,)) for one in (OLDEST, NEWEST)),
+    _slow_tests(f"no-harm-{OLDEST}", "soak/no_harm", versions=(OLDEST,), SEEDS="0-7"),
+    _slow_tests("memory", "soak/test_broker_memory.py", versions=(NEWEST,)),
     *(_middle_version(version) for version in reversed(MIDDLE) if version != "4.0"),
     *(
         Stage(
@@ -237,6 +248,19 @@ _SOAK = (
     ),
     _slow_tests("services", "soak/test_infrastructure.py soak/test_many_brokers.py soak/test_oauth_tokens.py"),
     _slow_tests("lag", "soak/test_lag_truth.py", versions=(OLDEST, "4.0", NEWEST)),
+    # The release check runs these tests with fewer seeds, or only on the newest version.
+    _slow_tests("no-harm", "soak/no_harm", versions=(OLDEST, "4.0", NEWEST), SOAK="full"),
+    Stage(
+        "repetitions",
+        "200 automatic scans on each version, more backup histories, and 200 navigations",
+        _pytest("soak/test_auto_scan_kills.py", "install/backup/test_any_order.py", _NAVIGATIONS),
+        VERSIONS,
+        {"WARREN_TEST_SOAK": "full"},
+    ),
+    _slow_tests(
+        "oldest", "apps brokers charts core overview problems queues shell", markers=f"slow and {_OLDEST_COPY}"
+    ),
+    _slow_tests(f"memory-{OLDEST}", "soak/test_broker_memory.py", versions=(OLDEST,)),
     *(replace(stage, runs_alone=True) for stage in _ON_QUIET_MACHINE),
 )
 

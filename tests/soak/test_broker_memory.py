@@ -27,7 +27,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif("PYTEST_XDIST_WORKER" in os.environ, reason="It has its own stages, `memory-*`."),
+    pytest.mark.skipif("PYTEST_XDIST_WORKER" in os.environ, reason="See the release stage `memory`."),
     pytest.mark.timeout(choose_size(1100, full=7200)),
     pytest.mark.django_db(transaction=True),
 ]
