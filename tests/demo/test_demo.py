@@ -19,7 +19,7 @@ from brokers.polling.state import Condition
 from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
 from tests.shell.test_accessibility_browser import find_axe_violations
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer, sign_in
 from tests.support.warren.processes import is_process_alive, list_process_tree
@@ -69,7 +69,7 @@ def fetch_from_rabbitmq(folder: Path, path: str) -> Any:
     """Query the demo's management API as its administrator."""
     told = json.loads((folder / "rabbitmq" / "broker.json").read_text())
     address = f"http://127.0.0.1:{told['management_port']}/api/{path}"
-    answer = requests.get(address, auth=(told["username"], told["password"]), timeout=20)
+    answer = requests.get(address, auth=(told["username"], told["password"]), timeout=scale_timeout(20))
     answer.raise_for_status()
     return answer.json()
 
@@ -79,7 +79,7 @@ def test_demo_prints_its_url_and_password(demo: DashboardServer, folder: Path) -
     wait_for_condition(folder, BROKER, Condition.LIVE, 120, lambda: demo.log[-4000:])
     # Sign in after the wait, because the server closes connections that are idle for a few seconds.
     session = sign_in(demo, password=extract_demo_password(demo))
-    assert BROKER in session.get(f"{demo.url}/", timeout=20).text
+    assert BROKER in session.get(f"{demo.url}/", timeout=scale_timeout(20)).text
 
 
 def test_demo_reports_a_failed_build_of_the_manual(demo: DashboardServer) -> None:
@@ -195,7 +195,7 @@ def test_demo_incident_appears_on_the_timeline(demo: DashboardServer) -> None:
 
     def get(path: str, **params: str) -> str:
         url = f"{demo.url}/brokers/1/{path}?vhost=shop&name=payments.capture"
-        return session.get(url, params=params, timeout=20).text
+        return session.get(url, params=params, timeout=scale_timeout(20)).text
 
     reconnected = "Consumers reconnected with capture-worker 2.15.0"
     wait_until(lambda: reconnected in get("queue/activity"), 240, "the bad deploy", lambda: demo.log[-4000:])
@@ -275,7 +275,7 @@ def test_demo_stops_cleanly_and_keeps_its_password(
     sign_in(second, password=extract_demo_password(second))
     everybody = list_process_tree(second.process.pid)
     second.process.kill()
-    second.process.wait(15)
+    second.process.wait(scale_timeout(15))
     wait_until(
         lambda: not any(map(is_process_alive, everybody)), 30, "every process is gone", lambda: second.log[-4000:]
     )

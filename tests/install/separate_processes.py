@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from dashboard.core.config.data_folder import BASE_DIR
+from tests.support.waiting import scale_timeout
 
 
 def _build_environment(settings: Mapping[str, str]) -> dict[str, str]:
@@ -26,7 +27,7 @@ def run_python(settings: Mapping[str, str], *arguments: str, stdin: bytes = b"")
         env=_build_environment(settings),
         input=stdin,
         capture_output=True,
-        timeout=240,
+        timeout=scale_timeout(240),
         check=False,
     )
     return done.returncode, (done.stdout + done.stderr).decode()

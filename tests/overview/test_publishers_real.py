@@ -20,6 +20,7 @@ from tests.overview.test_charts import build_overview_view
 from tests.support.builders import make_user
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.versions import list_selected_versions
+from tests.support.waiting import scale_timeout
 from tests.support.warren.pages import signed_in
 
 __all__ = ["read", "tick"]
@@ -45,7 +46,7 @@ def test_failures_lead_to_their_exchange_and_client(node: LocalCluster, tick: Po
         return fetch_publishers_page(list_broker_states(load_rights(member), now_ms()), "")
 
     def poll_until(check: Callable[[], None]) -> None:
-        deadline = time.monotonic() + 90
+        deadline = time.monotonic() + scale_timeout(90)
         while time.monotonic() < deadline:
             tick(row)
             with suppress(AssertionError):

@@ -29,7 +29,6 @@ from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
 from tests.support.traffic.lag_run import read_definitions, run_poll_now
-from tests.support.waiting import scale_timeout
 from tests.support.warren.detectors import build_context
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]
@@ -135,7 +134,7 @@ def _monitor_alerts(broker: TestBroker, vhost: str, seconds: float) -> tuple[int
         rule.changed_ms = 1
         rule.save()
         rules.append(rule)
-    start_ms, ends, polls = time.time_ns() // 1_000_000, time.monotonic() + scale_timeout(seconds), 0
+    start_ms, ends, polls = time.time_ns() // 1_000_000, time.monotonic() + seconds, 0
     advice: set[str] = set()
     stored = 0
     while time.monotonic() < ends:

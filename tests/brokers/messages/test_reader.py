@@ -13,6 +13,7 @@ from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.reader import Reader
 from brokers.rabbitmq.amqp.connection import connect
 from tests.support.messages.peeks import build_amqp_address, declare_and_fill, string_field
+from tests.support.waiting import scale_timeout
 
 
 @given(st.permutations(range(1, 8)), st.integers(0, 7), st.integers(1, 3))
@@ -125,7 +126,7 @@ def test_many_subscriptions_share_a_few_channels_and_keep_the_order(
         reader.requeue_held_messages(by_closing=budget.is_quorum and broker.release < (4, 3))
         wait_for_requeue(connection, "dead", len(expected))
 
-    deliveries = channel.consume("dead", inactivity_timeout=10)
+    deliveries = channel.consume("dead", inactivity_timeout=scale_timeout(10))
     assert [int(next(deliveries)[2]) for _ in expected] == expected
 
 

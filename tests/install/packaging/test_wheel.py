@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import scale_timeout
+
 # Building and starting are slow on a busy machine.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 ROOT = Path(__file__).resolve().parents[3]
@@ -41,7 +43,9 @@ def run(command: list[str], home: Path | None = None) -> str:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("WARREN_", "DJANGO_"))}
     if home is not None:
         environment["HOME"] = str(home)
-    done = subprocess.run(command, cwd=home, env=environment, capture_output=True, text=True, timeout=300, check=False)
+    done = subprocess.run(
+        command, cwd=home, env=environment, capture_output=True, text=True, timeout=scale_timeout(300), check=False
+    )
     assert done.returncode == 0, f"{' '.join(command)}:\n{done.stdout}{done.stderr}"
     return done.stdout
 

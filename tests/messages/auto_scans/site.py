@@ -21,7 +21,7 @@ from brokers.polling.models import PollState
 from brokers.polling.poll import poll_broker_and_log_errors
 from tests.support.messages.dead_letters import register_test_broker, run_job_inline
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 
 def build_body(number: int) -> bytes:
@@ -75,7 +75,7 @@ class Site:
         """Consume the queue, and compare it with what was published."""
         self.wait_until_ready(queue)
         channel, found = self.connection.channel(), []
-        for _, properties, body in channel.consume(queue, auto_ack=True, inactivity_timeout=20):
+        for _, properties, body in channel.consume(queue, auto_ack=True, inactivity_timeout=scale_timeout(20)):
             found.append((properties.message_id, properties.headers["x-reason"], body))
             if len(found) == self.published[queue]:
                 break

@@ -7,7 +7,6 @@ import time
 from celery import Celery, Task, exceptions
 
 from tests.apps.permissions.clients.environment import HOSTNAME, URL, record, should_fail
-from tests.support.waiting import scale_timeout
 
 app = Celery("cel", broker=URL, backend="rpc://")
 app.conf.task_routes = {"remind": {"queue": "reminders"}, "report": {"queue": "failures"}}
@@ -39,7 +38,7 @@ def call_tasks() -> None:
                 record("pinged")
         result = add.apply_async((number, should_fail()), link_error=report.si())
         try:
-            record(f"received {type(result.get(timeout=scale_timeout(5), propagate=False)).__name__}")
+            record(f"received {type(result.get(timeout=5, propagate=False)).__name__}")
         except exceptions.TimeoutError:
             # After a retry, the worker also consumes the caller's reply queue, and takes some of the results.
             record("timed out")

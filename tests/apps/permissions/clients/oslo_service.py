@@ -7,7 +7,6 @@ import oslo_messaging as messaging
 from oslo_config import cfg
 
 from tests.apps.permissions.clients.environment import HOSTNAME, URL, record, should_fail
-from tests.support.waiting import scale_timeout
 
 
 class Compute:
@@ -36,7 +35,7 @@ def main() -> None:
     topic, server = messaging.Target(topic="notifications"), messaging.Target(topic="compute", server=HOSTNAME)
     messaging.get_notification_listener(events, [topic], [Notifications()], executor="threading").start()
     messaging.get_rpc_server(rpc, server, [Compute(notifier)], executor="threading").start()
-    client = messaging.get_rpc_client(rpc, messaging.Target(topic="compute"), timeout=scale_timeout(120))
+    client = messaging.get_rpc_client(rpc, messaging.Target(topic="compute"), timeout=120)
     while True:
         record(client.call({}, "boot", fails=should_fail()))
         client.prepare(fanout=True).cast({}, "sync")
