@@ -14,6 +14,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from django.db import connections
 
 from dashboard.core.config.data_folder import DATABASE
 from tests.support.servers.postgres import find_binaries
@@ -21,7 +22,7 @@ from tests.support.servers.postgres import find_binaries
 pytestmark = pytest.mark.gate
 
 ROOT = Path(__file__).resolve().parents[2]
-# The last statements of the transaction insert Django's permissions.
+# By this signal, the transaction has created every table and recorded the migrations.
 KILL_BEFORE_COMMIT = """
 import os, signal
 from django.core.management import call_command
@@ -126,6 +127,16 @@ def test_only_one_of_two_processes_creates_the_database(database):
         outputs = "".join(pool.map(database.manage, ["migrate", "migrate"]))
     assert outputs.count("The database was created.") == 1
     assert outputs.count("No migrations to apply.") == 1
+
+
+def test_connecting_waits_for_another_process_that_initializes_the_file(tmp_path, monkeypatch):
+    wrapper, file = connections.create_connection("default"), tmp_path / DATABASE
+    wrapper.settings_dict = wrapper.settings_dict | {"NAME": str(file)}
+    with closing(sqlite3.connect(file)) as other:
+        other.execute("BEGIN IMMEDIATE")
+        monkeypatch.setattr("brokers.core.clock.sleep", lambda _: other.rollback())
+        with closing(wrapper.get_new_connection(wrapper.get_connection_params())) as opened:
+            assert opened.execute("PRAGMA journal_mode").fetchone() == ("wal",)
 
 
 def test_plan_creates_nothing(tmp_path):

@@ -8,6 +8,8 @@ from weakref import WeakSet
 
 from django.db.backends.sqlite3 import base
 
+from brokers.core import clock
+
 # Each idle connection holds about 2 MB.
 MAX_IDLE = 3
 # By file name.
@@ -29,7 +31,18 @@ class DatabaseWrapper(base.DatabaseWrapper):
         try:
             return _idle[self.settings_dict["NAME"]].pop()
         except LookupError:
-            return super().get_new_connection(conn_params)
+            return self._open_connection(conn_params)
+
+    def _open_connection(self, conn_params: Any) -> Any:
+        """If two processes switch a new file to WAL mode at once, SQLite fails one without waiting for its timeout."""
+        deadline = clock.monotonic() + conn_params.get("timeout", 0)
+        while True:
+            try:
+                return super().get_new_connection(conn_params)
+            except sqlite3.OperationalError as error:
+                if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or clock.monotonic() >= deadline:
+                    raise
+            clock.sleep(0.01)
 
     def create_cursor(self, name: Any = None) -> Any:
         cursor = super().create_cursor(name)
