@@ -192,7 +192,9 @@ _RELEASE = (
     _slow_tests("scans", "messages/auto_scans messages/scans soak/test_auto_scan_kills.py"),
     _slow_tests("polling", "brokers", markers=_SLOW_ONCE),
     _slow_tests("problems", "problems", markers=_SLOW_ONCE),
-    _slow_tests("access", "access accounts audit_log soak/test_access_oracle.py"),
+    _slow_tests(
+        "access", "access accounts audit_log brokers/rabbitmq/test_permission_levels.py soak/test_access_oracle.py"
+    ),
     _slow_tests("faults", "soak"),
     _slow_tests("recordings", "apps/scorecard", _PRINT, versions=()),
     _slow_tests("storage", _CONSERVATION, _PRINT, "-k", f"test_collecting and (sqlite or {NEWEST})"),
@@ -201,7 +203,7 @@ _RELEASE = (
     _slow_tests("backups", "install/backup"),
     _slow_tests("conservation", _CONSERVATION, _PRINT, "-k", "test_replays", SOAK="full"),
     _slow_tests("operations", "cluster operations topology"),
-    _slow_tests("apps", "apps", markers=_SLOW_ONCE),
+    _slow_tests("apps", "apps"),
     _slow_tests("charts", "charts queues", markers=_SLOW_ONCE),
     _slow_tests("tools", "tools", _PRINT, versions=(NEWEST,), PROFILE="production"),
     _slow_tests("tour", "tour"),
@@ -257,9 +259,7 @@ _SOAK = (
         VERSIONS,
         {"WARREN_TEST_SOAK": "full"},
     ),
-    _slow_tests(
-        "oldest", "apps brokers charts core overview problems queues shell", markers=f"slow and {_OLDEST_COPY}"
-    ),
+    _slow_tests("oldest", "brokers charts core overview problems queues shell", markers=f"slow and {_OLDEST_COPY}"),
     _slow_tests(f"memory-{OLDEST}", "soak/test_broker_memory.py", versions=(OLDEST,)),
     *(replace(stage, runs_alone=True) for stage in _ON_QUIET_MACHINE),
 )

@@ -153,7 +153,7 @@ def test_identical_and_repeated_failures_are_ordinary_and_leave_no_history(broke
 
 
 @pytest.mark.parametrize("ttl", [{}, {"message-ttl": 7 * 86_400_000}], ids=["per-message TTL", "long TTL"])
-def test_a_queue_that_becomes_a_retry_queue_is_left_alone(site, ttl):
+def test_a_queue_that_becomes_a_retry_queue_is_left_alone(broker, site, ttl):
     site.declare("orders", **route_to(QUEUE))
     site.declare(QUEUE, 3)
     confirm_collecting(site.broker, site.vhost, QUEUE)
@@ -164,7 +164,7 @@ def test_a_queue_that_becomes_a_retry_queue_is_left_alone(site, ttl):
     site.assert_intact(QUEUE)
 
 
-def test_a_new_ttl_is_not_judged_by_a_cached_topology(site, monkeypatch):
+def test_a_new_ttl_is_not_judged_by_a_cached_topology(broker, site, monkeypatch):
     monkeypatch.setattr("brokers.topology.reading.FRESH_S", 600)
     site.declare("orders.parking-lot")
     site.declare(QUEUE, 3, **route_to("orders.parking-lot"))
@@ -203,7 +203,7 @@ def test_ttl_becomes_the_retention_under_a_catch_all_policy(broker, site):
     assert minutes == {QUEUE: 60, "short.dlq": 10}
 
 
-def test_messages_stay_until_the_archive_can_take_them(site, monkeypatch):
+def test_messages_stay_until_the_archive_can_take_them(broker, site, monkeypatch):
     monkeypatch.setattr(peeking, "compute_prefetch", lambda *_: 10)
     site.declare(QUEUE, 100)
     confirm_collecting(site.broker, site.vhost, QUEUE)
@@ -234,7 +234,7 @@ def test_messages_stay_until_the_archive_can_take_them(site, monkeypatch):
     assert (get_reason(), read_archive()) == ("", [build_body(number) for number in range(100)])
 
 
-def test_only_a_job_that_reads_the_queue_stops_collecting(site):
+def test_only_a_job_that_reads_the_queue_stops_collecting(broker, site):
     site.declare(QUEUE, 2)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     for from_archive, collected in (False, 0), (True, 2):
@@ -266,7 +266,7 @@ def test_a_turn_ends_for_a_peek_and_for_a_consumer(broker, site, slow_storage, m
     wait_for_depth(site, 1000 - len(read_archive()))
 
 
-def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage, monkeypatch):
+def test_a_long_queue_does_not_hold_up_arrivals_in_another(broker, site, slow_storage, monkeypatch):
     monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule.RETRY_MS", 600_000)
     site.declare("a.dlq", 3000)
     site.declare(QUEUE)
@@ -278,7 +278,7 @@ def test_a_long_queue_does_not_hold_up_arrivals_in_another(site, slow_storage, m
     assert 0 < site.count("a.dlq")[0] == 3000 - len(read_archive("a.dlq"))
 
 
-def test_metrics_start_a_job_only_for_new_messages(site, monkeypatch):
+def test_metrics_start_a_job_only_for_new_messages(broker, site, monkeypatch):
     monkeypatch.setattr("brokers.messages.auto_scans.collecting.schedule._EMPTY_MS", 10**12)
     site.declare(QUEUE)
     confirm_collecting(site.broker, site.vhost, QUEUE)
@@ -292,7 +292,7 @@ def test_metrics_start_a_job_only_for_new_messages(site, monkeypatch):
     assert start_collecting(site.broker.pk).kind == "collect"
 
 
-def test_a_cluster_that_was_added_twice_is_collected_once(site):
+def test_a_cluster_that_was_added_twice_is_collected_once(broker, site):
     site.declare(QUEUE, 1)
     site.poll()
     confirm_collecting(site.broker, site.vhost, QUEUE)
@@ -303,7 +303,7 @@ def test_a_cluster_that_was_added_twice_is_collected_once(site):
         confirm_collecting(site.broker, site.vhost, QUEUE)
 
 
-def test_status_names_an_unreachable_management_api(site):
+def test_status_names_an_unreachable_management_api(broker, site):
     site.declare(QUEUE, 1)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     with socket.socket() as closed:

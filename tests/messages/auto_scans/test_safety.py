@@ -75,7 +75,7 @@ def test_a_limit_that_is_set_after_scheduling_blocks_scans_until_it_is_removed(b
     site.assert_intact("a.dlq")
 
 
-def test_a_new_consumer_blocks_the_scan_and_the_previous_scan_stays(any_broker, site: Site):
+def test_a_new_consumer_blocks_the_scan_and_the_previous_scan_stays(broker, site: Site):
     site.declare("a.dlq", 3)
     site.poll()
     site.run_due_scans()
@@ -106,7 +106,7 @@ def test_delivery_counts_rise_only_after_an_opt_in_and_rarely_while_unchanged(br
     assert site.channel.basic_get("a.dlq")[1].headers.get("x-delivery-count", 0) == (3 if counts else 0)
 
 
-def test_a_queue_is_pending_until_it_has_been_checked(site: Site):
+def test_a_queue_is_pending_until_it_has_been_checked(broker, site: Site):
     site.declare("orders.dlq", 1)
     site.poll()
     [job] = site.schedule()
