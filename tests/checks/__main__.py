@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import fcntl
+import os
 import signal
 import sys
 from collections.abc import Mapping, Sequence
@@ -14,6 +15,8 @@ from tests.checks.runner import run_stages
 from tests.checks.stages import ROOT, SUITES, Stage
 
 _BUDGET_MINUTES = {"gate": 20, "release": 150}
+# Any other WARREN_TEST_ variable changes what is tested. Each stage sets RABBITMQ, which overrides BROKERS.
+_MACHINE_SETTINGS = ("BROKERS", "CHROMIUM", "COMPOSE", "DEBIAN_MIRROR", "DOCKER", "RABBITMQ", "TIMEOUT_SCALE")
 
 
 def main(argv: list[str] | None = None, suites: Mapping[str, Sequence[Stage]] = SUITES, checkout: Path = ROOT) -> int:
@@ -42,7 +45,8 @@ def main(argv: list[str] | None = None, suites: Mapping[str, Sequence[Stage]] = 
 
 
 def _run_suite(suite: str, stages: Sequence[Stage], checkout: Path, *, resume: bool) -> list[Result]:
-    commit = find_commit(checkout)
+    overrides = _list_overrides()
+    commit = UNCOMMITTED if overrides else find_commit(checkout)
     folder = checkout / "var" / "checks" / suite / commit
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
@@ -55,7 +59,7 @@ def _run_suite(suite: str, stages: Sequence[Stage], checkout: Path, *, resume: b
             for file in folder.glob("*.json"):
                 file.unlink()
         if suite != "gate" and commit == UNCOMMITTED:
-            print("The files don't match a commit, so this run can't be resumed.")
+            print(f"Because of {', '.join(overrides) or 'uncommitted files'}, this run isn't recorded for a commit.")
         # Running a failed stage again without being asked would hide a flaky test.
         done = [stage for stage in stages if resume and Result.load(folder, stage.name).status in {"passed", "FAILED"}]
         if done:
@@ -70,6 +74,11 @@ def _run_suite(suite: str, stages: Sequence[Stage], checkout: Path, *, resume: b
     results = [Result.load(folder, stage.name) for stage in stages]
     print_table(results, commit)
     return results
+
+
+def _list_overrides() -> list[str]:
+    names = {name for name in os.environ if name.startswith("WARREN_TEST_")}
+    return sorted(names - {f"WARREN_TEST_{name}" for name in _MACHINE_SETTINGS})
 
 
 if __name__ == "__main__":

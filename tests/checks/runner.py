@@ -42,6 +42,8 @@ class _Run:
         self.process: subprocess.Popen[bytes] | None = None
         self._report, self._log = folder / f"{stage.name}.xml", folder / f"{stage.name}.log"
         self._report.unlink(missing_ok=True)
+        # An earlier pass must not stand for this attempt if it is interrupted.
+        self.result.save(folder)
         print(f"=== {stage.name}: {stage.description}", flush=True)
         try:
             self._releases = [install_rabbitmq(version).release for version in stage.versions]
@@ -101,7 +103,7 @@ class _Run:
 def run_stages(stages: Sequence[Stage], checkout: Path, commit: str, folder: Path) -> None:
     """Start the stages in order, even after a failure. Results, logs and JUnit reports go into `folder`.
 
-    An interrupted stage leaves no result.
+    An interrupted stage is recorded as not run.
     """
     waiting = deque(stages)
     running: list[_Run] = []

@@ -32,8 +32,10 @@ def checkout(tmp_path):
 
 
 @pytest.fixture
-def check(checkout, capfd):
+def check(checkout, capfd, monkeypatch):
     """Run stages, and return the exit status and the table's lines."""
+    for name in [name for name in os.environ if name.startswith("WARREN_TEST_")]:
+        monkeypatch.delenv(name)
 
     def run(stages, *arguments, suite="release"):
         status = main([suite, *arguments], {suite: stages}, checkout)
@@ -126,6 +128,19 @@ def test_result_counts_only_for_its_own_commit(checkout, check):
 def test_edit_during_a_check_stops_it(check):
     status, table = check([make_script("a", "touch new.py"), make_script("b")])
     assert (status, table[:2]) == (1, ["a NOT RUN 0:00", "b NOT RUN 0:00"])
+
+
+def test_unfinished_attempt_replaces_an_earlier_pass(check):
+    assert check([make_script("a")])[0] == 0
+    assert check([make_script("a", "touch new.py")], "a")[0] == 1
+
+
+def test_run_with_fewer_seeds_does_not_count_for_the_commit(checkout, check, monkeypatch):
+    monkeypatch.setenv("WARREN_TEST_SEEDS", "7")
+    check([make_script("a")])
+    monkeypatch.delenv("WARREN_TEST_SEEDS")
+    check([make_script("a")])
+    assert list_started(checkout) == ["a", "a"]
 
 
 def test_gate_always_runs(checkout, check):
