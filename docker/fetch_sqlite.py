@@ -25,6 +25,8 @@ PACKAGES = {
 
 
 def fetch_libraries(platform: str, target: Path) -> None:
+    if platform not in PACKAGES:
+        sys.exit(f"Can't build the image on {platform}. Use x86-64 or 64-bit Arm, or install Warren with pip.")
     for name, digest in PACKAGES[platform].items():
         with TemporaryDirectory() as folder:
             archive = Path(folder, name)
