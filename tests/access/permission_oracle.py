@@ -12,6 +12,7 @@ import requests
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAccessDeniedError
 
 from brokers.rabbitmq.permissions.question import Question, parse_access_question
+from tests.support.waiting import scale_timeout
 
 EXPRESSIONS = (
     *("", ".*", "^.*$", "orders", "^orders$", "^orders.*", "^app-.*$", "logs*", "^a|b$", "^(orders|mails)$", "amq"),
@@ -44,7 +45,7 @@ class PermissionOracle:
         self._connections: dict[str, pika.BlockingConnection] = {}
 
     def put(self, path: str, body: Mapping[str, Any]) -> None:
-        self.session.put(f"{self.management}/api/{path}", json=body, timeout=60).raise_for_status()
+        self.session.put(f"{self.management}/api/{path}", json=body, timeout=scale_timeout(60)).raise_for_status()
 
     def fill(self, users: int) -> None:
         """Declare the queues and exchanges, and create users with fixed and then with random permissions."""
@@ -150,7 +151,7 @@ class PermissionOracle:
         elif kind == "exchange" and name in EXCHANGES:
             self.put(path, {"type": EXCHANGES[name], "durable": True})
         elif name and not name.startswith("amq."):
-            self.session.delete(f"{self.management}/api/{path}", timeout=60)
+            self.session.delete(f"{self.management}/api/{path}", timeout=scale_timeout(60))
 
     def channel(self, user: str) -> Any:
         """Open a channel as a user."""
@@ -161,7 +162,7 @@ class PermissionOracle:
         for connection in self._connections.values():
             connection.close()
         for name in self.users:
-            self.session.delete(f"{self.management}/api/users/{name}", timeout=60)
+            self.session.delete(f"{self.management}/api/users/{name}", timeout=scale_timeout(60))
 
     def _connection(self, user: str) -> pika.BlockingConnection:
         held = self._connections.get(user)

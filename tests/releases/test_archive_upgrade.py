@@ -21,6 +21,7 @@ from tests.releases.scenarios.dead_letters import run_replay
 from tests.releases.scenarios.program import TIMEOUT_S, Program, connect_program, create_vhost
 from tests.releases.source import extract_source
 from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import start_dashboard
 
 # The test starts Warren three times, and runs about 15 commands.
@@ -140,7 +141,7 @@ def manage(program: Program, *arguments: str) -> str:
 def call(today: Program, step: str, *arguments: object) -> Any:
     command = [sys.executable, "-m", "tests.releases.call", f"archive_steps:{step}", json.dumps(arguments)]
     environment = today.server.environment | {"DJANGO_SETTINGS_MODULE": "dashboard.settings"}
-    return json.loads(subprocess.check_output(command, cwd=ROOT, env=environment, timeout=2 * TIMEOUT_S))
+    return json.loads(subprocess.check_output(command, cwd=ROOT, env=environment, timeout=scale_timeout(2 * TIMEOUT_S)))
 
 
 @contextmanager

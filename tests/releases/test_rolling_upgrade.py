@@ -33,6 +33,7 @@ from tests.releases.scenarios.results import read_recording
 from tests.releases.scenarios.runner import create_vhosts, run_scenarios
 from tests.releases.source import extract_source
 from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import sign_in, start_dashboard
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -119,7 +120,7 @@ def test_release_keeps_working_on_the_migrated_database(release, database_url, o
 
 
 def list_sidebar_links(program: Program, browser: requests.Session) -> list[str]:
-    page = browser.get(f"{program.server.url}/brokers/1", timeout=TIMEOUT_S).text
+    page = browser.get(f"{program.server.url}/brokers/1", timeout=scale_timeout(TIMEOUT_S)).text
     sidebar = page.partition('<nav class="side')[2].partition("</nav>")[0]
     links = sorted({html.unescape(link) for link in re.findall(r'<a\s[^>]*href="(/[^"]*)"', sidebar)})
     assert len(links) >= 8, sidebar
@@ -128,7 +129,7 @@ def list_sidebar_links(program: Program, browser: requests.Session) -> list[str]
 
 
 def assert_pages_open(program: Program, browser: requests.Session, paths: list[str]) -> None:
-    responses = {path: browser.get(program.server.url + path, timeout=TIMEOUT_S) for path in paths}
+    responses = {path: browser.get(program.server.url + path, timeout=scale_timeout(TIMEOUT_S)) for path in paths}
     failed = [f"{response.status_code} {path}" for path, response in responses.items() if not response.ok]
     assert not failed, "\n".join(failed)
     # An expired session would show the sign-in page instead.
@@ -142,7 +143,7 @@ def suspend_jobs_process(old: Program) -> Iterator[None]:
     with ExitStack() as stack:
         if not old.server.environment["WARREN_DATABASE_URL"]:
             # The process must not hold the write lock while it is suspended.
-            database = sqlite3.connect(old.server.data_dir / "warren.sqlite3", timeout=TIMEOUT_S)
+            database = sqlite3.connect(old.server.data_dir / "warren.sqlite3", timeout=scale_timeout(TIMEOUT_S))
             stack.enter_context(closing(database)).execute("BEGIN IMMEDIATE")
         process.suspend()
     try:

@@ -72,9 +72,9 @@ class Applications:
             mailer = stack.enter_context(self.connect("mailer")).channel()
             mailer.queue_declare("mail", durable=True)
             billing.basic_publish("", "mail", b"invoice")
-            assert next(mailer.consume("mail", auto_ack=True, inactivity_timeout=30))[2] == b"invoice"
+            assert next(mailer.consume("mail", auto_ack=True, inactivity_timeout=scale_timeout(30)))[2] == b"invoice"
             self.run_cron_jobs()
-            assert next(billing.consume("invoices", auto_ack=True, inactivity_timeout=30))[2] == b"order"
+            assert next(billing.consume("invoices", auto_ack=True, inactivity_timeout=scale_timeout(30)))[2] == b"order"
             command = [sys.executable, "-m", "tests.access.reviews.celery_app"]
             client = subprocess.run(
                 command, env=environment, capture_output=True, text=True, timeout=scale_timeout(200), check=False

@@ -16,7 +16,7 @@ from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.rabbitmq.brokers import ProductionBroker
 from tests.support.rabbitmq.production_profile import LENGTH_LIMIT
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.pages import read_html
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -63,10 +63,10 @@ def test_retry_works_under_the_length_limit(
         assert fetch_definition().items() >= LENGTH_LIMIT.items()
 
         channel.basic_publish("", "work", b"fails")
-        deliveries = channel.consume("work", inactivity_timeout=30)
+        deliveries = channel.consume("work", inactivity_timeout=scale_timeout(30))
         for _ in range(3):
             channel.basic_reject(next(deliveries)[0].delivery_tag, requeue=way == "delayed")
-        assert next(connection.channel().consume("work.dlq", inactivity_timeout=30))[2] == b"fails"
+        assert next(connection.channel().consume("work.dlq", inactivity_timeout=scale_timeout(30)))[2] == b"fails"
 
 
 @pytest.mark.django_db(transaction=True)

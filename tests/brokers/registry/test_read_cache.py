@@ -9,9 +9,10 @@ from brokers.core import by_broker
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import ReadCache
+from tests.support.waiting import scale_timeout
 
 BROKER, OTHER = Broker(pk=1), Broker(pk=2)
-TIMEOUT_S = 20
+TIMEOUT_S = scale_timeout(20)
 
 
 class SlowRead:

@@ -14,6 +14,7 @@ from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.production_profile import LENGTH_LIMIT
+from tests.support.waiting import scale_timeout
 from tests.support.warren.detectors import run_detector
 from tests.support.warren.pages import signed_in
 
@@ -44,7 +45,7 @@ class Incident(Site):
         for _ in range(times):
             self.wait_until_ready(queue)
             with self.connection.channel() as channel:
-                list(islice(channel.consume(queue, inactivity_timeout=30), COUNT))
+                list(islice(channel.consume(queue, inactivity_timeout=scale_timeout(30)), COUNT))
 
     def set_policy(self, name: str, definition: dict, priority: int = 0, kind: str = "policies") -> None:
         body = {"pattern": ".*", "apply-to": "queues", "priority": priority, "definition": definition}

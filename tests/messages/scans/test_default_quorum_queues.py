@@ -12,6 +12,7 @@ from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker
 from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 COUNT = 40
@@ -28,7 +29,7 @@ def fail_delivery(shop: Shop, queue: str, *, rejects: bool = False) -> None:
     """Receive all messages, and then reject them or crash."""
     shop.wait(queue, COUNT)
     with shop.connection.channel() as channel:
-        for frame, _, _ in islice(channel.consume(queue, inactivity_timeout=30), COUNT):
+        for frame, _, _ in islice(channel.consume(queue, inactivity_timeout=scale_timeout(30)), COUNT):
             if rejects:
                 channel.basic_reject(frame.delivery_tag, requeue=False)
 

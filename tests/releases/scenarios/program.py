@@ -15,7 +15,7 @@ import pika
 import requests
 
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
 
 Steps = Iterator[tuple[str, Any]]
@@ -36,7 +36,7 @@ class Program:
         """Return the status, media type and body of an API response."""
         headers = {"Authorization": f"Bearer {self.token}"}
         url = f"{self.server.url}/api/v1{path}"
-        response = requests.request(method, url, json=body, headers=headers, timeout=TIMEOUT_S)
+        response = requests.request(method, url, json=body, headers=headers, timeout=scale_timeout(TIMEOUT_S))
         if not response.content:
             return {"status": response.status_code}
         media_type = response.headers["Content-Type"].partition(";")[0]
@@ -50,7 +50,7 @@ class Program:
 
     def poll(self, path: str, is_ready: Callable[[Any], object]) -> dict[str, Any]:
         """Return the first successful response whose body is ready."""
-        end = time.monotonic() + TIMEOUT_S
+        end = time.monotonic() + scale_timeout(TIMEOUT_S)
         while (result := self.request("GET", path))["status"] != 200 or not is_ready(result["body"]):
             assert result["status"] != 500, f"GET {path}: {result}"
             assert time.monotonic() < end, f"GET {path} still returns {result}"
@@ -67,7 +67,7 @@ class Program:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=scale_timeout(TIMEOUT_S),
             check=False,
         )
         # A crash also exits with 1.

@@ -12,6 +12,7 @@ from django.test import Client
 
 from dashboard.accounts.models import User
 from dashboard.asgi import application
+from tests.support.waiting import scale_timeout
 
 
 def make_session_client(user: User) -> Client:
@@ -35,7 +36,7 @@ class Socket:
     async def handshake(self) -> str:
         """Request a connection and return the type of the response event."""
         await self.communicator.send_input({"type": "websocket.connect"})
-        return str((await self.communicator.receive_output(timeout=20))["type"])
+        return str((await self.communicator.receive_output(timeout=scale_timeout(20)))["type"])
 
     async def open(self) -> Socket:
         """Connect and assert that the server accepts."""
@@ -54,7 +55,7 @@ class Socket:
 
     async def receive_frame(self, *, ack: bool = True) -> dict[str, Any]:
         """Return the next frame, and acknowledge it if `ack` is true."""
-        event = await self.communicator.receive_output(timeout=20)
+        event = await self.communicator.receive_output(timeout=scale_timeout(20))
         assert event["type"] == "websocket.send", event
         frame: dict[str, Any] = json.loads(event["text"])
         if ack and "seq" in frame:
@@ -80,15 +81,15 @@ class Socket:
     async def wait_for_close_code(self) -> int:
         """Skip frames until the server closes the socket, and return the close code."""
         while True:
-            event = await self.communicator.receive_output(timeout=20)
+            event = await self.communicator.receive_output(timeout=scale_timeout(20))
             if event["type"] == "websocket.close":
-                await self.communicator.wait(timeout=10)
+                await self.communicator.wait(timeout=scale_timeout(10))
                 return int(event["code"])
 
     async def leave(self) -> None:
         """Disconnect the socket."""
         await self.communicator.send_input({"type": "websocket.disconnect", "code": 1000})
-        await self.communicator.wait(timeout=10)
+        await self.communicator.wait(timeout=scale_timeout(10))
 
 
 async def open_socket(user: User, **options: Any) -> Socket:

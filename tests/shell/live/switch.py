@@ -7,6 +7,8 @@ import threading
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+from tests.support.waiting import scale_timeout
+
 
 class Switch:
     """A TCP proxy to `address` that listens at `url`."""
@@ -47,7 +49,7 @@ class Switch:
         with suppress(OSError):
             while True:
                 near, _ = listener.accept()
-                far = socket.create_connection(self._target, timeout=10)
+                far = socket.create_connection(self._target, timeout=scale_timeout(10))
                 far.settimeout(None)
                 for here, there in ((near, far), (far, near)):
                     threading.Thread(target=self._forward, args=[here, there], daemon=True).start()

@@ -129,7 +129,7 @@ def _reject_messages(channel: Any, queues: Queues, replay: Replay) -> None:
     again = replay.death == "delivery_limit"
     left = replay.messages * (_DELIVERY_LIMIT + 1 if again else 1)
     channel.basic_qos(prefetch_count=500)
-    for method, _, _ in channel.consume(queues.work, inactivity_timeout=5):
+    for method, _, _ in channel.consume(queues.work, inactivity_timeout=scale_timeout(5)):
         assert method is not None, f"{queues.work} delivers nothing more, {left} rejections before the end."
         channel.basic_reject(method.delivery_tag, requeue=again)
         left -= 1

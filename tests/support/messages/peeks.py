@@ -98,7 +98,7 @@ def _await_ready(connection: Connection, queue: str, expected: int) -> None:
 
     A quorum queue requeues a closed channel's messages after the close-ok, so the next channel could overtake them.
     """
-    end = time.monotonic() + 5
+    end = time.monotonic() + scale_timeout(5)
     while (fetch_queue_counts(connection, queue)[0] or 0) < expected and time.monotonic() < end:
         connection.process_events(0.005)
 

@@ -35,7 +35,7 @@ def consume_positions(broker: TestBroker, vhost: str, queue: str, count: int) ->
     with broker.connect(vhost) as connection:
         channel = connection.channel()
         channel.basic_qos(prefetch_count=500)
-        for method, _, body in channel.consume(queue, inactivity_timeout=30):
+        for method, _, body in channel.consume(queue, inactivity_timeout=scale_timeout(30)):
             if method is None:
                 break
             positions.append(int(body[:10]))

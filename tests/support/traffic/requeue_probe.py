@@ -11,7 +11,7 @@ from typing import Any
 from pika.exceptions import StreamLostError
 
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 METHODS = ("nack", "reject", "close", "lost connection")
 # A message that survives this many requeues counts as unlimited.
@@ -61,7 +61,7 @@ class RequeueProbe:
         connection = self._broker.connect(self._vhost) if method == "lost connection" else self.connection
         channel = connection.channel()
         channel.basic_qos(prefetch_count=messages)
-        deliveries = list(islice(channel.consume(queue, inactivity_timeout=30), messages))
+        deliveries = list(islice(channel.consume(queue, inactivity_timeout=scale_timeout(30)), messages))
         _release(channel, method, [frame.delivery_tag for frame, _, _ in deliveries])
         wait_until(lambda: sum(map(self.count_ready, queues)) == before, 30, f"{queue} has released its messages")
         return [

@@ -12,7 +12,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 from tests.soak.conservation.census import MARKER, publish_marker
 from tests.soak.kills.messages import count_ready
 from tests.support.rabbitmq.brokers import TestBroker
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 WORK = "work"
 DEAD = "work.dlq"
@@ -92,7 +92,7 @@ class Queues:
         with self._broker.connect(self._vhost) as connection:
             channel = connection.channel()
             publish_marker(channel, queue)
-            for method, properties, body in channel.consume(queue, inactivity_timeout=60):
+            for method, properties, body in channel.consume(queue, inactivity_timeout=scale_timeout(60)):
                 assert method, f"{queue} has stopped delivering."
                 if body == MARKER:
                     channel.basic_ack(method.delivery_tag)
