@@ -146,7 +146,7 @@ class Command(Up):
             )
         # `make demo` passes the part of its installation that the first page doesn't need.
         if build := os.environ.get("DEMO_BUILD_MANUAL"):
-            manual = ["nice", "sh", "-c", _MANUAL_SCRIPT.format(build=build)]
+            manual = ["sh", "-c", _MANUAL_SCRIPT.format(build=build)]
             children.append(Child("manual", manual, patience_s=1.0, after_file=shop_open, runs_once=True))
         return children
 
