@@ -44,11 +44,12 @@ _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")
 class PrepareOutcome:
     """The result of preparing an installation.
 
+    - `database`: a message if the database was created or migrated.
     - `brokers`: messages about the brokers that were added, changed or rejected.
     - `sign_in`: sign-in instructions to print in the terminal. They can contain a password.
     """
 
-    migrated: bool
+    database: list[str]
     brokers: list[str]
     sign_in: list[str]
     invalid_config: bool = False
@@ -63,7 +64,7 @@ def prepare_installation(
     the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
-        migrated = create_if_empty(connections[DEFAULT_DB_ALIAS]) or _migrate_if_keys_fit(say)
+        database = _create_or_migrate_database(say)
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         create_rollback_guard()
@@ -75,19 +76,22 @@ def prepare_installation(
         invalid = any(broker.outcome is RegistrationOutcome.REFUSED for broker in configured)
         # Do this last, because a generated password would be lost if a later step failed.
         sign_in = [] if strict and invalid else create_first_admin()
-        return PrepareOutcome(migrated, brokers, sign_in, invalid_config=invalid)
+        return PrepareOutcome(database, brokers, sign_in, invalid_config=invalid)
 
 
-def _migrate_if_keys_fit(say: Callable[[str], object]) -> bool:
-    """Check the keys first, because a refused upgrade can't reverse its migrations."""
+def _create_or_migrate_database(say: Callable[[str], object]) -> list[str]:
+    if create_if_empty(connections[DEFAULT_DB_ALIAS]):
+        return ["The database was created."]
     if not list_unapplied_migrations():
-        return False
+        return []
     try:
+        # Check the keys first, because a refused upgrade can't reverse its migrations.
         verify_keys_for_upgrade()
     except WrongKeysError as error:
         raise CannotStartError(str(error)) from error
     say("Migrating the database. This can take a few minutes.")
-    return apply_migrations()
+    apply_migrations()
+    return ["The database was migrated."]
 
 
 def list_unapplied_migrations(alias: str = DEFAULT_DB_ALIAS) -> list[str]:

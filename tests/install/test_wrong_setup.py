@@ -80,7 +80,7 @@ def test_prepare_names_each_redis_mistake(given: dict[str, str]) -> None:
     assert "Migrations are missing" in manage(given, "doctor", status=1)
     output = manage(given | {"WARREN_REDIS_URL": f"redis://{host}"}, "prepare")
     assert "Check that Redis is running" in output
-    assert "The database was migrated." in output
+    assert "The database was created." in output
 
 
 def test_probes_follow_redis(given: dict[str, str], tmp_path: Path) -> None:

@@ -222,7 +222,7 @@ class Supervisor:
         # A first password is shown only once, so it is shown even if nothing was ever ready.
         for line in self.plan.welcome if not self._ready else ():
             self.log.write_line(line)
-        self.log.write_line("Ending.")
+        self.log.write_line("Stopping.")
         begun = clock.monotonic()
         waiting = [running for running in self.running if running.child.ends_last]
         for running in self.running:

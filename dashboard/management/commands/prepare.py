@@ -29,7 +29,7 @@ class Command(ServiceCommand):
         except CannotStartError as error:
             self.stderr.write(str(error))
             sys.exit(1)
-        self.stdout.write("The database was migrated." if done.migrated else "The database is up to date.")
+        self.stdout.write("\n".join(done.database) or "The database is up to date.")
         for line in [*done.brokers, *done.sign_in]:
             self.stdout.write(line)
         if done.invalid_config:

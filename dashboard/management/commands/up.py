@@ -53,7 +53,7 @@ class Command(ServiceCommand):
         """Bring the database, static files and accounts up to date, and return the welcome message."""
         delete_stale_tasks()
         done = preparation.prepare_installation(self.get_broker_urls(), self.report_progress)
-        for line in ["The database was migrated."] * done.migrated + done.brokers:
+        for line in done.database + done.brokers:
             self.stdout.write(line)
         return self.get_welcome_lines(done.sign_in)
 

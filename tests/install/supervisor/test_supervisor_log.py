@@ -42,7 +42,7 @@ def supervise(plan: ProcessPlan, enough: Callable[[str], bool]) -> list[str]:
 
     class Screen(io.StringIO):
         def flush(self) -> None:
-            if "Ending." not in self.getvalue() and enough(self.getvalue()):
+            if "Stopping." not in self.getvalue() and enough(self.getvalue()):
                 signal.raise_signal(signal.SIGINT)
 
     with redirect_stdout(Screen()) as screen:
@@ -106,7 +106,7 @@ def test_supervisor_runs_without_a_status_file(tmp_path: Path) -> None:
     status = tmp_path / "gone" / "up.json"
     lines = supervise(ProcessPlan(children, "", "", str(status)), lambda log: log.count("│ here") == 2)
     assert lines[0] == f"warren │ {status} could not be written: No such file or directory."
-    assert lines.index("warren │ Ending.") < lines.index("polite │ bye")
+    assert lines.index("warren │ Stopping.") < lines.index("polite │ bye")
 
 
 def test_logging_survives_a_closed_terminal() -> None:
@@ -127,7 +127,7 @@ def test_logging_survives_a_closed_terminal() -> None:
     log.write_child_output("beat", b"\xff\n")
     log.write_child_output("web", b"o\n")
     terminal.gone = True
-    log.write_line("Ending.")
+    log.write_line("Stopping.")
     assert terminal.getvalue().splitlines() == [
         "\x1b[36mweb    │ \x1b[0mone",
         "\x1b[33mbeat   │ \x1b[0m\ufffd",
