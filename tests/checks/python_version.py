@@ -1,4 +1,4 @@
-"""Runs the quick tests on another Python, from conda-forge: `python -m tests.checks.python_version 3.14`."""
+"""Runs tests on another Python, from conda-forge: `python -m tests.checks.python_version 3.14 MARKERS`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.installs import conda
 from tests.support.installs.downloads import UnavailableError
 
 
-def main(version: str, *make_arguments: str) -> int:
+def main(version: str, markers: str, *make_arguments: str) -> int:
     try:
         prefix = conda.install(f"python-{version}", f"python={version}")
     except UnavailableError as error:
@@ -18,7 +18,7 @@ def main(version: str, *make_arguments: str) -> int:
     variables = (
         f"PYTHON={prefix}/bin/python",
         f"VENV={prefix}/warren-venv",
-        "PYTEST_ARGS=-m 'not slow'",
+        f"PYTEST_ARGS=-m '{markers}'",
         "WORKERS=0",
         *make_arguments,
     )

@@ -37,7 +37,7 @@ def _pytest(*paths: str, markers: str = "", options: Sequence[str] = ()) -> tupl
 
 
 # Quick tests that don't depend on the version run again, on a broker with more plugins and default statistics.
-_SLOW = "slow or (any_broker and not gate)"
+_SLOW = "(slow or (any_broker and not gate)) and not soak"
 # The oldest version's copy of a test that runs on each version.
 _OLDEST_COPY = f'version(number="{OLDEST}")'
 _SLOW_ONCE = f"({_SLOW}) and not {_OLDEST_COPY}"
@@ -167,21 +167,20 @@ def _middle_version(version: str) -> Stage:
     return Stage(f"rabbitmq-{version}", description, command, (version,), {"WARREN_TEST_SEEDS": "0-7"})
 
 
+def _newest_python(description: str, markers: str) -> Stage:
+    command = (sys.executable, "-m", "tests.checks.python_version", "3.14", f"not slow and {markers}")
+    return Stage("python-3.14", description, command, (OLDEST,), {"WARREN_TEST_ALL_EXAMPLES": "1"})
+
+
+_CORE = "(not gate or hypothesis or version)"
 # Prints the totals and measurements of passed tests into the log.
 _PRINT = "--capture=no"
-_NAVIGATIONS = "shell/test_in_place_browser.py::test_200_navigations_keep_one_socket_and_a_level_heap"
 _CONSERVATION = "soak/test_conservation.py"
 # Long stages come first, and those that mostly wait alternate with those that keep a core busy.
 _RELEASE = (
     _middle_version("4.0"),
     _slow_tests("no-harm", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
-    Stage(
-        "python-3.14",
-        "The tests that aren't slow, on the newest Python, with all examples of property tests",
-        (sys.executable, "-m", "tests.checks.python_version", "3.14"),
-        (OLDEST,),
-        {"WARREN_TEST_ALL_EXAMPLES": "1"},
-    ),
+    _newest_python("The quick tests, property tests with all examples, and the gate's broker tests", _CORE),
     _slow_tests("messages", "brokers/messages"),
     _slow_tests("tap", "messages/tap"),
     _slow_tests("replays", "messages/replays"),
@@ -198,7 +197,7 @@ _RELEASE = (
     _slow_tests("faults", "soak"),
     _slow_tests("recordings", "apps/scorecard", _PRINT, versions=()),
     _slow_tests("storage", _CONSERVATION, _PRINT, "-k", f"test_collecting and (sqlite or {NEWEST})"),
-    _slow_tests("navigation", "core overview shell", f"--deselect=tests/{_NAVIGATIONS}", markers=_SLOW_ONCE),
+    _slow_tests("navigation", "core overview shell", markers=_SLOW_ONCE),
     _slow_tests("permissions", "apps/permissions", _PRINT, versions=(OLDEST, "4.2", NEWEST)),
     _slow_tests("backups", "install/backup"),
     _slow_tests("conservation", _CONSERVATION, _PRINT, "-k", "test_replays", SOAK="full"),
@@ -248,17 +247,25 @@ _SOAK = (
         "detection",
         "alerts/prometheus_rules/test_same_timing.py problems/loss/test_real_broker.py soak/test_consumer_states.py",
     ),
+    _slow_tests(
+        "alerts",
+        "alerts/prometheus_rules/test_real_prometheus.py alerts/test_built_in_rules.py alerts/test_real_thresholds.py",
+    ),
+    _slow_tests("diagnoses", "problems/limits/test_real_brokers.py problems/test_clients.py soak/test_probe_faults.py"),
+    _slow_tests("totals", "brokers/polling/test_same_names.py overview/test_publishers_real.py soak/test_sums.py"),
     _slow_tests("services", "soak/test_infrastructure.py soak/test_many_brokers.py soak/test_oauth_tokens.py"),
     _slow_tests("lag", "soak/test_lag_truth.py", versions=(OLDEST, "4.0", NEWEST)),
-    # The release check runs these tests with fewer seeds, or only on the newest version.
+    # The release check runs these tests with fewer seeds, variants or versions.
     _slow_tests("no-harm", "soak/no_harm", versions=(OLDEST, "4.0", NEWEST), SOAK="full"),
     Stage(
         "repetitions",
-        "200 automatic scans on each version, more backup histories, and 200 navigations",
-        _pytest("soak/test_auto_scan_kills.py", "install/backup/test_any_order.py", _NAVIGATIONS),
+        "200 automatic scans on each version, and more backup histories",
+        _pytest("soak/test_auto_scan_kills.py", "install/backup/test_any_order.py"),
         VERSIONS,
         {"WARREN_TEST_SOAK": "full"},
     ),
+    Stage("variants", "The tests marked `soak`", _pytest(markers="soak"), (NEWEST,)),
+    _newest_python("The gate's tests that the release check doesn't run on this Python", f"not {_CORE}"),
     _slow_tests("oldest", "brokers charts core overview problems queues shell", markers=f"slow and {_OLDEST_COPY}"),
     _slow_tests(f"memory-{OLDEST}", "soak/test_broker_memory.py", versions=(OLDEST,)),
     *(replace(stage, runs_alone=True) for stage in _ON_QUIET_MACHINE),

@@ -110,7 +110,7 @@ def fail():
     raise KeyError("planted")
 
 
-@pytest.mark.parametrize("fault", ["raises", "hangs"])
+@pytest.mark.parametrize("fault", ["raises", pytest.param("hangs", marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
     "task",
     [

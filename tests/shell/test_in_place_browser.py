@@ -208,6 +208,7 @@ def test_idle_page_loads_plotly_and_hovering_fetches_only_the_queue(tab, queue_l
 
 
 @pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.timeout(1200)
 def test_200_navigations_keep_one_socket_and_a_level_heap(tab, queue_list):
     sockets = []

@@ -31,7 +31,11 @@ from tests.alerts.rows import make_rule
 from tests.support.builders import EVERYTHING
 from tests.support.warren.detectors import store_findings
 
-pytestmark = [pytest.mark.slow, pytest.mark.planted_fault, pytest.mark.parametrize("fault", ["raises", "hangs"])]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.planted_fault,
+    pytest.mark.parametrize("fault", ["raises", pytest.param("hangs", marks=pytest.mark.soak)]),
+]
 
 # These run once for all brokers.
 SHARED = {ListPart.DUPLICATES}
