@@ -28,13 +28,13 @@ def main(argv: list[str] | None = None, suites: Mapping[str, Sequence[Stage]] = 
     arguments = parser.parse_intermixed_args(argv)
     stages = {stage.name: stage for stage in suites[arguments.suite]}
     if unknown := [name for name in (*arguments.stages, *arguments.skip) if name not in stages]:
-        parser.exit(2, f"Unknown stage: {', '.join(unknown)}. Choose from: {', '.join(stages)}.\n")
+        choices = "".join(f"  {suite}: {', '.join(sorted(one.name for one in suites[suite]))}\n" for suite in suites)
+        parser.exit(2, f"Unknown {arguments.suite} stage: {', '.join(unknown)}. The stages of each suite:\n{choices}")
     selected = [stages[name] for name in dict.fromkeys(arguments.stages or stages) if name not in arguments.skip]
     if not selected:
         parser.exit(2, "All selected stages are skipped.\n")
     if arguments.list:
-        for stage in selected:
-            print(f"{stage.name:<22} {', '.join(stage.versions) or 'No broker':<15} {stage.description}")
+        _print_stages(selected)
         return 0
     results = _run_suite(arguments.suite, selected, checkout, resume=not arguments.stages)
     if len(selected) < len(stages):
@@ -42,6 +42,16 @@ def main(argv: list[str] | None = None, suites: Mapping[str, Sequence[Stage]] = 
     if (budget := _BUDGET_MINUTES.get(arguments.suite)) and measure_total_time(results) > budget * 60:
         print(f"Warning: the stages took longer than their budget of {budget} minutes.")
     return 0 if all(result.status == "passed" for result in results) else 1
+
+
+def _print_stages(stages: Sequence[Stage]) -> None:
+    rows = [("Stage", "RabbitMQ", "Checks")]
+    for stage in stages:
+        paths = ", ".join(str(Path("tests", path)) for path in stage.owned_paths)
+        rows.append((stage.name, ", ".join(stage.versions) or "None", stage.description + (paths and f" ({paths})")))
+    width = max(len(versions) for _, versions, _ in rows)
+    for name, versions, description in rows:
+        print(f"{name:<22}{versions:<{width}}  {description}")
 
 
 def _run_suite(suite: str, stages: Sequence[Stage], checkout: Path, *, resume: bool) -> list[Result]:

@@ -45,6 +45,7 @@ _SLOW_ONCE = f"({_SLOW}) and not {_OLDEST_COPY}"
 
 def _slow_tests(
     name: str,
+    description: str,
     paths: str,
     *options: str,
     markers: str = _SLOW,
@@ -54,7 +55,7 @@ def _slow_tests(
     """Return a stage that owns these paths. The names in `environment` omit `WARREN_TEST_`."""
     return Stage(
         name,
-        ", ".join(paths.split()) if paths != "." else "All other folders",
+        description,
         _pytest(*paths.split(), markers=markers, options=options),
         versions,
         {f"WARREN_TEST_{key}": value for key, value in {"ALL_EXAMPLES": "1", **environment}.items()},
@@ -179,35 +180,52 @@ _CONSERVATION = "soak/test_conservation.py"
 # Long stages come first, and those that mostly wait alternate with those that keep a core busy.
 _RELEASE = (
     _middle_version("4.0"),
-    _slow_tests("no-harm", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
+    _slow_tests("no-harm", "Workloads with and without Warren", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
     _newest_python("The quick tests, property tests with all examples, and the gate's broker tests", _CORE),
-    _slow_tests("messages", "brokers/messages"),
-    _slow_tests("tap", "messages/tap"),
-    _slow_tests("replays", "messages/replays"),
-    _slow_tests("upgrades", "releases"),
-    _slow_tests("install", "install"),
-    _slow_tests("pages", "."),
-    _slow_tests("dead-letters", "common/confirmations messages"),
-    _slow_tests("scans", "messages/auto_scans messages/scans soak/test_auto_scan_kills.py"),
-    _slow_tests("polling", "brokers", markers=_SLOW_ONCE),
-    _slow_tests("problems", "problems", markers=_SLOW_ONCE),
+    _slow_tests("messages", "Peeks and replays while brokers fail", "brokers/messages"),
+    _slow_tests("tap", "The live tap", "messages/tap"),
+    _slow_tests("replays", "Replay jobs and their dialogs", "messages/replays"),
+    _slow_tests("upgrades", "Upgrades from every release", "releases"),
+    _slow_tests("install", "Packages, processes and databases", "install"),
+    _slow_tests("pages", "All tests that no other stage has", "."),
+    _slow_tests("dead-letters", "Message pages and confirmations", "common/confirmations messages"),
+    _slow_tests("scans", "Scans and collecting", "messages/auto_scans messages/scans soak/test_auto_scan_kills.py"),
+    _slow_tests("polling", "Polling and metrics", "brokers", markers=_SLOW_ONCE),
+    _slow_tests("problems", "Detection and notifications", "problems", markers=_SLOW_ONCE),
     _slow_tests(
-        "access", "access accounts audit_log brokers/rabbitmq/test_permission_levels.py soak/test_access_oracle.py"
+        "access",
+        "Permissions, sign-in and the audit log",
+        "access accounts audit_log brokers/rabbitmq/test_permission_levels.py soak/test_access_oracle.py",
     ),
-    _slow_tests("faults", "soak"),
-    _slow_tests("recordings", "apps/scorecard", _PRINT, versions=()),
-    _slow_tests("storage", _CONSERVATION, _PRINT, "-k", f"test_collecting and (sqlite or {NEWEST})"),
-    _slow_tests("navigation", "core overview shell", markers=_SLOW_ONCE),
-    _slow_tests("permissions", "apps/permissions", _PRINT, versions=(OLDEST, "4.2", NEWEST)),
-    _slow_tests("backups", "install/backup"),
-    _slow_tests("conservation", _CONSERVATION, _PRINT, "-k", "test_replays", SOAK="full"),
-    _slow_tests("operations", "cluster operations topology"),
-    _slow_tests("apps", "apps"),
-    _slow_tests("charts", "charts queues", markers=_SLOW_ONCE),
-    _slow_tests("tools", "tools", _PRINT, versions=(NEWEST,), PROFILE="production"),
-    _slow_tests("tour", "tour"),
-    _slow_tests(f"no-harm-{OLDEST}", "soak/no_harm", versions=(OLDEST,), SEEDS="0-7"),
-    _slow_tests("memory", "soak/test_broker_memory.py", versions=(NEWEST,)),
+    _slow_tests("faults", "Killed processes and generated input", "soak"),
+    _slow_tests("recordings", "The scorecard's recordings", "apps/scorecard", _PRINT, versions=()),
+    _slow_tests(
+        "storage",
+        "Collecting and undo lose no message",
+        _CONSERVATION,
+        _PRINT,
+        "-k",
+        f"test_collecting and (sqlite or {NEWEST})",
+    ),
+    _slow_tests("navigation", "Navigation, live pages and the API", "core overview shell", markers=_SLOW_ONCE),
+    _slow_tests(
+        "permissions",
+        "Suggested permissions with real applications",
+        "apps/permissions",
+        _PRINT,
+        versions=(OLDEST, "4.2", NEWEST),
+    ),
+    _slow_tests("backups", "Backup and restore", "install/backup"),
+    _slow_tests("conservation", "Replays lose no message", _CONSERVATION, _PRINT, "-k", "test_replays", SOAK="full"),
+    _slow_tests("operations", "Changes to a broker, and cluster pages", "cluster operations topology"),
+    _slow_tests("apps", "Replays to real applications", "apps"),
+    _slow_tests("charts", "Charts and queue pages", "charts queues", markers=_SLOW_ONCE),
+    _slow_tests("tools", "RabbitMQ's tools, and Keycloak", "tools", _PRINT, versions=(NEWEST,), PROFILE="production"),
+    _slow_tests("tour", "The demo in containers", "tour"),
+    _slow_tests(
+        f"no-harm-{OLDEST}", "Workloads with and without Warren", "soak/no_harm", versions=(OLDEST,), SEEDS="0-7"
+    ),
+    _slow_tests("memory", "Reads on a small node", "soak/test_broker_memory.py", versions=(NEWEST,)),
     *(_middle_version(version) for version in reversed(MIDDLE) if version != "4.0"),
     *(
         Stage(
@@ -230,33 +248,64 @@ _RELEASE = (
 _SCORECARD = "apps/scorecard/test_live.py"
 # These compare Warren with real time, which other stages would distort.
 _ON_QUIET_MACHINE = (
-    *(_slow_tests(f"scorecard-{one}", _SCORECARD, "-k", "default", versions=(one,)) for one in (OLDEST, NEWEST)),
-    _slow_tests("scorecard-production", _SCORECARD, "-k", "not default", versions=(NEWEST,)),
-    _slow_tests("overload", "soak/test_busy_machine.py", versions=(OLDEST,)),
+    *(
+        _slow_tests(f"scorecard-{one}", "The live scorecard", _SCORECARD, "-k", "default", versions=(one,))
+        for one in (OLDEST, NEWEST)
+    ),
+    _slow_tests(
+        "scorecard-production",
+        "The live scorecard on other setups",
+        _SCORECARD,
+        "-k",
+        "not default",
+        versions=(NEWEST,),
+    ),
+    _slow_tests("overload", "The demo on a busy machine", "soak/test_busy_machine.py", versions=(OLDEST,)),
 )
 _SOAK = (
-    _slow_tests("open-dashboard", "soak/test_open_dashboard.py", _PRINT, versions=(NEWEST,)),
-    _slow_tests("unattended", "soak/test_unattended.py", _PRINT, versions=(NEWEST,)),
-    _slow_tests("hung-processes", "install/supervisor/test_hung_processes.py", versions=(NEWEST,)),
+    _slow_tests(
+        "open-dashboard", "A dashboard that stays open", "soak/test_open_dashboard.py", _PRINT, versions=(NEWEST,)
+    ),
+    _slow_tests("unattended", "Warren without an operator", "soak/test_unattended.py", _PRINT, versions=(NEWEST,)),
+    _slow_tests(
+        "hung-processes", "Restarts of hung processes", "install/supervisor/test_hung_processes.py", versions=(NEWEST,)
+    ),
     _slow_tests(
         "healthy-traffic",
+        "No false alarms",
         "soak/test_healthy_hour.py soak/test_other_protocols.py "
         "messages/auto_scans/test_health.py messages/tap/test_no_findings.py",
     ),
     _slow_tests(
         "detection",
+        "Alert timing, loss and consumer states",
         "alerts/prometheus_rules/test_same_timing.py problems/loss/test_real_broker.py soak/test_consumer_states.py",
     ),
     _slow_tests(
         "alerts",
+        "Rules on real brokers",
         "alerts/prometheus_rules/test_real_prometheus.py alerts/test_built_in_rules.py alerts/test_real_thresholds.py",
     ),
-    _slow_tests("diagnoses", "problems/limits/test_real_brokers.py problems/test_clients.py soak/test_probe_faults.py"),
-    _slow_tests("totals", "brokers/polling/test_same_names.py overview/test_publishers_real.py soak/test_sums.py"),
-    _slow_tests("services", "soak/test_infrastructure.py soak/test_many_brokers.py soak/test_oauth_tokens.py"),
-    _slow_tests("lag", "soak/test_lag_truth.py", versions=(OLDEST, "4.0", NEWEST)),
+    _slow_tests(
+        "diagnoses",
+        "Limits, client faults and the flow probe",
+        "problems/limits/test_real_brokers.py problems/test_clients.py soak/test_probe_faults.py",
+    ),
+    _slow_tests(
+        "totals",
+        "Counters and their sources",
+        "brokers/polling/test_same_names.py overview/test_publishers_real.py soak/test_sums.py",
+    ),
+    _slow_tests(
+        "services",
+        "Failing services, many brokers and expiring tokens",
+        "soak/test_infrastructure.py soak/test_many_brokers.py soak/test_oauth_tokens.py",
+    ),
+    _slow_tests("lag", "Consumer lag", "soak/test_lag_truth.py", versions=(OLDEST, "4.0", NEWEST)),
     # The release check runs these tests with fewer seeds, variants or versions.
-    _slow_tests("no-harm", "soak/no_harm", versions=(OLDEST, "4.0", NEWEST), SOAK="full"),
+    _slow_tests(
+        "no-harm", "Workloads with and without Warren", "soak/no_harm", versions=(OLDEST, "4.0", NEWEST), SOAK="full"
+    ),
     Stage(
         "repetitions",
         "200 automatic scans on each version, and more backup histories",
@@ -266,8 +315,13 @@ _SOAK = (
     ),
     Stage("variants", "The tests marked `soak`", _pytest(markers="soak"), (NEWEST,)),
     _newest_python("The gate's tests that the release check doesn't run on this Python", f"not {_CORE}"),
-    _slow_tests("oldest", "brokers charts core overview problems queues shell", markers=f"slow and {_OLDEST_COPY}"),
-    _slow_tests(f"memory-{OLDEST}", "soak/test_broker_memory.py", versions=(OLDEST,)),
+    _slow_tests(
+        "oldest",
+        "What the release check runs only on the newest version",
+        "brokers charts core overview problems queues shell",
+        markers=f"slow and {_OLDEST_COPY}",
+    ),
+    _slow_tests(f"memory-{OLDEST}", "Reads on a small node", "soak/test_broker_memory.py", versions=(OLDEST,)),
     *(replace(stage, runs_alone=True) for stage in _ON_QUIET_MACHINE),
 )
 

@@ -162,8 +162,11 @@ def test_total_time_counts_neither_overlaps_nor_pauses():
 
 def test_unknown_stage_is_refused_with_the_valid_names(capsys):
     with pytest.raises(SystemExit, match="2"):
-        main(["gate", "quik"])
-    assert "Unknown stage: quik. Choose from: quick," in capsys.readouterr().err
+        main(["release", "unattended"])
+    first, *_, last = capsys.readouterr().err.splitlines()
+    assert first.startswith("Unknown release stage: unattended.")
+    assert last.startswith("  soak: ")
+    assert "unattended" in last
 
 
 def test_stages_name_only_existing_paths():
