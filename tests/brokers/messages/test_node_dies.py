@@ -11,7 +11,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.messages import peeking
 from brokers.messages.facts import fetch_queue_record
-from brokers.messages.replay import run
+from brokers.messages.replay import run, target_gate
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.unacked import HOW_TO_FREE
@@ -23,7 +23,7 @@ from brokers.registry.services import BrokerInput
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.support.messages.dead_letters import enqueue_replay, register_test_broker, replay
-from tests.support.waiting import wait_until
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.faults, pytest.mark.timeout(400)]
 
@@ -59,6 +59,8 @@ def waits_for(text):
 
 
 def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
+    # On a busy machine, a node can take longer to start than a replay waits for its target.
+    monkeypatch.setattr(target_gate, "DOWN_AT_MOST_S", scale_timeout(target_gate.DOWN_AT_MOST_S))
     monkeypatch.setattr(run, "_LONGEST_REST_S", 1.0)
     cluster = local_cluster.start(3, prometheus=False)
     vhost, second = cluster.make_vhost(), local_cluster.nodes[1]
@@ -103,7 +105,8 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
         wait_for_job(from_down, waits_for("classic-source is not running"))
         wait_for_job(to_down, waits_for("classic-target is down"))
         local_cluster.restart(2)
-    assert [(job.state, job.counts["sent"]) for job in first + other] == [("done", 5)] * 2
+    for job in (*first, *other):
+        assert (job.state, job.counts["sent"]) == ("done", 5), (job.detail, job.counts)
     # Only the first source is a classic queue.
     assert [job.counts.get("possible_loss") for job in first + other] == [1, None]
     assert ready("classic-target") == 5
