@@ -10,6 +10,7 @@ from brokers.access.records import Key
 from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
+from brokers.jobs.periodic.parts import run_part
 from brokers.jobs.running_job import RunningJob
 from brokers.metrics.series.signals import definitions_read
 
@@ -39,7 +40,7 @@ def connect_signals() -> None:
 def _on_definitions_read(broker_id: int, **_: Any) -> None:
     from brokers.access.change_detection import detect_access_changes  # noqa: PLC0415 - only workers that poll need it
 
-    detect_access_changes(broker_id)
+    run_part("Access change detection", broker_id, lambda: detect_access_changes(broker_id), default=None, limit_s=120)
 
 
 def enqueue_plan(plan: Plan, by_whom: str, allowance: Any, *, close_connections: bool = False) -> Job:

@@ -15,6 +15,7 @@ from brokers.polling.disk import record_disk_full_error
 from brokers.polling.extra_metrics import build_source_annotations
 from brokers.polling.outcome import PollFailure, PollOutcome, store_failure, store_snapshot
 from brokers.polling.poll_context import ClaimLostError, PollContext
+from brokers.polling.state import INTERNAL_ERROR
 from brokers.polling.steps.fetch import fetch_metrics
 from brokers.polling.steps.snapshot import build_poll_snapshot
 from brokers.polling.steps.update_capabilities import record_capabilities
@@ -91,9 +92,7 @@ def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
     except Exception as error:
         logger.exception("Broker %s: the poll failed with an internal error", broker_id)
         record_failure(error)
-        broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
-        if broker is None:
-            return PollOutcome.LOST
-        tick = PollContext(broker, token, clock.now_ms(), time.thread_time())
-        detail = f"Polling {broker.name} failed with an internal error ({type(error).__name__})."
-        return store_failure(tick, PollFailure("fault", detail, "Check the worker's log for details."))
+        detail = f"Polling failed with an internal error ({type(error).__name__})."
+        remedy = "Check the worker's log for details."
+        release_claim_after_storage_error(broker_id, token, clock.now_ms(), INTERNAL_ERROR, detail, remedy)
+        return PollOutcome.FAILED

@@ -16,6 +16,8 @@ from brokers.registry.models import Broker
 _LATE_INTERVALS, _LATE_MS = 1.5, 5000
 # Number of consecutive failed polls after which a broker is unreachable.
 UNREACHABLE_FAILURES = 2
+# The `error_kind` of a poll that failed because of a bug in Warren.
+INTERNAL_ERROR = "fault"
 # The last metrics count as current for this many intervals, and for at least a minute.
 _PAST_CADENCES, _PAST_MS = 6, 60_000
 
@@ -107,12 +109,13 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
         return BrokerState(Condition.LATE, facts.last_tick_ms, stopped, remedy, True, full)
     if facts.failures:
         full = facts.error_kind == "storage"
-        ours = full or facts.error_kind == clock_reset.ERROR_KIND
+        ours = full or facts.error_kind in {clock_reset.ERROR_KIND, INTERNAL_ERROR}
         return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_detail, facts.error_remedy, ours, full)
     if facts.last_ok_ms is not None and is_data_late(facts.last_ok_ms, facts.cadence_ms, now_ms):
-        return BrokerState(
-            Condition.LATE, facts.last_tick_ms, f"{facts.name} has not responded for {_format_duration(waited_ms)}."
-        )
+        # The poll may be waiting for a worker, the CPU or the database. Only a failed request implicates the broker.
+        waited = _format_duration(now_ms - facts.last_ok_ms)
+        reason = f"No new data for {waited}. Warren or the broker may be overloaded."
+        return BrokerState(Condition.LATE, facts.last_tick_ms, reason)
     return BrokerState(Condition.LIVE, facts.last_ok_ms, facts.queues_error, lacks_queues=bool(facts.queues_error))
 
 

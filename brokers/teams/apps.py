@@ -21,5 +21,8 @@ class TeamsConfig(AppConfig):
 
 
 def _apply_work_patterns_to_new_queues(broker: Any, **_: Any) -> None:
+    from brokers.jobs.periodic.parts import run_part  # noqa: PLC0415 - it imports models
+
     # Imported here, so that processes that never poll don't load NumPy at startup.
-    importlib.import_module("brokers.teams.work_overrides").apply_work_overrides([broker])
+    apply = importlib.import_module("brokers.teams.work_overrides").apply_work_overrides
+    run_part("Work pattern update", broker.pk, lambda: apply([broker]), default=None, limit_s=120)

@@ -92,6 +92,12 @@ def record_failure(error: Exception | str) -> None:
         stack[-1].error = error if isinstance(error, str) else describe_error(error)
 
 
+def has_part_failed(name: str, broker_id: int) -> bool:
+    """Return whether a part's last run failed. That run may be in this task, whose results aren't stored yet."""
+    error = (_results.get() or {}).get(Key(name, broker_id))
+    return status.has_failed(name, broker_id) if error is None else bool(error)
+
+
 def record_skip() -> None:
     """Mark the running part as having attempted nothing, so that it doesn't count as a success."""
     if stack := calls.get_stack():

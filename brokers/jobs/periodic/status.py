@@ -64,9 +64,9 @@ def has_succeeded_within(name: str, span_ms: float, now_ms: int) -> bool:
     return rows.filter(broker_id=0, succeeded_ms__range=span).exists()
 
 
-def has_failed(name: str) -> bool:
-    """Return whether the last run of a task that concerns no single broker failed."""
-    return _select(Key(name, 0)).filter(failures__gt=0).exists()
+def has_failed(name: str, broker_id: int = 0) -> bool:
+    """Return whether the last run of a task or part failed."""
+    return _select(Key(name, broker_id)).filter(failures__gt=0).exists()
 
 
 def list_broker_ids(_now_ms: int) -> list[int]:

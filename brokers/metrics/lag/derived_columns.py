@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
 
 import numpy as np
-from django.db import InterfaceError, OperationalError
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
+from brokers.jobs.periodic.parts import run_part
 from brokers.metrics.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
 from brokers.metrics.lag.exits.columns import compute_failure_columns
 from brokers.metrics.lag.exits.failure_state import FailureState
@@ -31,7 +32,9 @@ from brokers.metrics.series.collected import COLLECTED
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import ObjectIndex
 
-logger = logging.getLogger(__name__)
+LAG_PART = "Consumer lag calculation"
+STATES_PART = "Consumer state calculation"
+FAILURES_PART = "Failure state calculation"
 
 Column = NDArray[np.float64]
 
@@ -57,65 +60,68 @@ class PollInputs:
     stream_positions: Mapping[int, StreamPositions] = field(default_factory=dict)
 
 
+class _Lag(NamedTuple):
+    # Without the counters that turned out to be incomplete.
+    snapshot: Snapshot
+    columns: dict[str, Column]
+    stopped: list[StoppedReading]
+    # The broker's statistics interval.
+    every_ms: int
+
+
 def add_derived_columns(
     broker_id: int, snapshot: Snapshot, directory: ObjectIndex, facts: PollInputs | None = None
 ) -> Snapshot:
     """Return the snapshot with consumer lag, consumer state and failure columns added to its queue table.
 
-    `directory` must contain every queue in the snapshot. If a column can't be computed, the error is logged and the
-    column is left out, so that the rest of the snapshot can still be stored.
+    `directory` must contain every queue in the snapshot. A step that fails is reported and its columns are left out,
+    so that the rest of the snapshot can still be stored.
     """
     if snapshot.at_ms <= _computed_ms[broker_id]:
         # Recent history was deleted, or the clock was set back after a poll that was not stored.
         time_lag_tracker.reset_tracker(broker_id)
         protocol_gaps.reset_tracker(broker_id)
     _computed_ms[broker_id] = snapshot.at_ms
-    columns: dict[str, Column] = {}
     facts = facts or PollInputs()
-    last_ms = facts.last.at_ms if facts.last is not None else None
-    every_ms = BEAT_MS
-    stopped: list[StoppedReading] = []
-    try:
-        snapshot, every_ms = protocol_gaps.discard_incomplete_outflow_counters(
-            snapshot, directory, facts.protocols, facts.last
-        )
-        stopped = find_stopped_readings(snapshot, facts.last, facts.stream_positions)
-        listed = find_listed_lags(snapshot, facts.stream_positions, is_exported=facts.live)
-        snapshot = add_unread_messages(snapshot, listed, stopped)
-        columns |= time_lag_tracker.compute_lag_columns(
-            broker_id, snapshot, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
-        )
-        snapshot = protocol_gaps.discard_incomplete_publish_counters(snapshot, directory)
-    except Exception as error:  # noqa: BLE001 - logged
+    lag = run_part(LAG_PART, broker_id, partial(_compute_lag, broker_id, snapshot, directory, facts), default=None)
+    if lag is None:
         time_lag_tracker.reset_tracker(broker_id)
-        _log_failure(broker_id, "the consumer lag", error)
-    try:
-        columns[consumer_state_tracker.STATE] = consumer_state_tracker.compute_consumer_states(
-            broker_id, snapshot, directory, every_ms, _list_collected_queues(facts.last)
-        )
-        columns[consumer_state_tracker.TENTATIVE] = consumer_state_tracker.get_tentative_flags(
-            broker_id, snapshot.table(Kind.QUEUE).slots
-        )
-        correct_consumer_states(columns, stopped, consumer_state_tracker.get_work_hints(broker_id))
-    except Exception as error:  # noqa: BLE001 - logged
-        _log_failure(broker_id, "consumers' states", error)
-    try:
-        columns |= compute_failure_columns(snapshot, directory, facts.last)
-    except Exception as error:  # noqa: BLE001 - logged
-        _log_failure(broker_id, "failure states", error)
+        lag = _Lag(snapshot, columns={}, stopped=[], every_ms=BEAT_MS)
+    snapshot = lag.snapshot
+    add_states = partial(_add_consumer_states, broker_id, lag, directory, facts.last)
+    columns = run_part(STATES_PART, broker_id, add_states, default=lag.columns)
+    compute_failures = partial(compute_failure_columns, snapshot, directory, facts.last)
+    columns |= run_part(FAILURES_PART, broker_id, compute_failures, default=None) or {}
     _mark_lag_in_loops(columns)
     table = snapshot.table(Kind.QUEUE)
     queues = Table(table.slots, {**table.columns, **columns})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
 
 
-def _log_failure(broker_id: int, subject: str, error: Exception) -> None:
-    # The log suppresses repeats of a template, so the template includes the subject.
-    message = f"Broker {broker_id}: {subject} could not be computed"
-    if isinstance(error, OperationalError | InterfaceError):
-        logger.warning("%s because of a database error: %s", message, error)
-    else:
-        logger.error(message, exc_info=error)
+def _compute_lag(broker_id: int, snapshot: Snapshot, directory: ObjectIndex, facts: PollInputs) -> _Lag:
+    snapshot, every_ms = protocol_gaps.discard_incomplete_outflow_counters(
+        snapshot, directory, facts.protocols, facts.last
+    )
+    stopped = find_stopped_readings(snapshot, facts.last, facts.stream_positions)
+    listed = find_listed_lags(snapshot, facts.stream_positions, is_exported=facts.live)
+    snapshot = add_unread_messages(snapshot, listed, stopped)
+    last_ms = facts.last.at_ms if facts.last is not None else None
+    columns = time_lag_tracker.compute_lag_columns(
+        broker_id, snapshot, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
+    )
+    return _Lag(
+        protocol_gaps.discard_incomplete_publish_counters(snapshot, directory), dict(columns), stopped, every_ms
+    )
+
+
+def _add_consumer_states(broker_id: int, lag: _Lag, directory: ObjectIndex, last: Snapshot | None) -> dict[str, Column]:
+    states = consumer_state_tracker.compute_consumer_states(
+        broker_id, lag.snapshot, directory, lag.every_ms, _list_collected_queues(last)
+    )
+    tentative = consumer_state_tracker.get_tentative_flags(broker_id, lag.snapshot.table(Kind.QUEUE).slots)
+    columns = lag.columns | {consumer_state_tracker.STATE: states, consumer_state_tracker.TENTATIVE: tentative}
+    correct_consumer_states(columns, lag.stopped, consumer_state_tracker.get_work_hints(broker_id))
+    return columns
 
 
 def _list_collected_queues(last: Snapshot | None) -> list[int]:

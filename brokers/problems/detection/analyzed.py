@@ -15,6 +15,7 @@ from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.consumers import describe_consumer_state
+from brokers.jobs.periodic.parts import has_part_failed
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
@@ -27,6 +28,13 @@ def require_analysis(context: Context, step: Step) -> HealthAnalysis:
     if step in analysis.failed:
         raise MissingInputError(step)
     return analysis
+
+
+def keep_findings_after_failure(context: Context, part: str, findings: list[Finding]) -> list[Finding]:
+    """Add the previous findings if the part of the poll that computes their state is failing."""
+    slots = {one.slot for one in findings}
+    missing = [one for one in context.previous if one.slot not in slots]
+    return findings + missing if missing and has_part_failed(part, context.broker.pk) else findings
 
 
 def list_running_nodes(context: Context) -> list[NodeHealth]:

@@ -189,5 +189,7 @@ def explain_why_data_is_stale(name: str, state: BrokerState, poll: PollState | N
         return f"Warren’s disk is full, so {name} is not being polled"
     if state.collector_stopped:
         return f"The collector is not polling {name}"
-    slow = poll is None or not poll.failures or poll.error_kind == ErrorKind.TOO_SLOW
+    if poll is None or not poll.failures:
+        return f"Polling of {name} is behind"
+    slow = poll.error_kind == ErrorKind.TOO_SLOW
     return f"{name} is responding slowly" if slow and state.condition is Condition.LATE else f"{name} is not responding"

@@ -11,6 +11,7 @@ from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.jobs.periodic.models import TaskStatus
 from brokers.jobs.periodic.status import list_task_statuses
+from brokers.metrics.lag.derived_columns import FAILURES_PART, LAG_PART, STATES_PART
 from brokers.problems.incidents.broker_problems import ESSENTIAL_PARTS
 from brokers.problems.notifications.compose import ROUTING_PART
 from brokers.problems.notifications.schedule import DELIVER, TRACK
@@ -25,6 +26,9 @@ _ESSENTIAL = frozenset(
     {
         *(task.label for task in (schedule.DISPATCH, schedule.POLL, TRACK, schedule.NOTIFY, DELIVER)),
         schedule.OUTAGE_ALERTS.label,
+        LAG_PART,
+        STATES_PART,
+        FAILURES_PART,
         EVALUATION,
         RULES,
         ROUTING_PART,

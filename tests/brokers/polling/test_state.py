@@ -60,7 +60,7 @@ def test_stopped_collector_is_not_mistaken_for_an_unresponsive_broker() -> None:
     polling = determine_broker_state(under_way, NOW)
     assert polling.condition is Condition.LATE
     assert not polling.collector_stopped
-    assert "has not responded" in polling.reason
+    assert polling.reason == "No new data for 14 s. Warren or the broker may be overloaded."
 
 
 def test_stopped_collector_is_reported_for_an_unreachable_broker() -> None:

@@ -17,6 +17,7 @@ from brokers.findings.health.steps import Step
 from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.findings.health.text.work import describe_missed_pace
 from brokers.findings.levels import WAITING
+from brokers.metrics.lag.derived_columns import STATES_PART
 from brokers.metrics.lag.pace_store import get_broker_paces
 from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
@@ -24,6 +25,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (
     build_queue_findings,
     describe_consumers,
+    keep_findings_after_failure,
     require_analysis,
 )
 from brokers.problems.detection.consumer_advice import UNACKED_GROWING, describe_unacked_growth, fit_advice_to_evidence
@@ -67,7 +69,8 @@ def _detect(context: Context) -> Result:
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
     findings = flag_unused_queues(context.snapshot, findings)
-    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
+    findings = fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings))
+    return Result(keep_findings_after_failure(context, STATES_PART, findings))
 
 
 def _skip_delay_after_surges(context: Context, findings: list[Finding]) -> list[Finding]:

@@ -12,9 +12,11 @@ from brokers.findings.health.failures import QueueFailure
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.failures import describe_queue_failure
+from brokers.metrics.lag.derived_columns import FAILURES_PART
 from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.problems.detection.analyzed import (
     build_queue_findings,
+    keep_findings_after_failure,
     require_analysis,
 )
 from brokers.problems.detection.detector import Context, Detector, Result
@@ -54,7 +56,7 @@ def _detect(context: Context) -> Result:
         for slot, finding in build_queue_findings(context.snapshot, slots, template).items():
             detail = describe_queue_failure(context.snapshot, slot, failures[slot])
             findings.append(_add_measurements(finding, failures[slot], detail))
-    return Result(findings)
+    return Result(keep_findings_after_failure(context, FAILURES_PART, findings))
 
 
 def _add_measurements(finding: Finding, failure: QueueFailure, detail: str) -> Finding:

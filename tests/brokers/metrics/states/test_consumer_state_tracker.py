@@ -118,6 +118,7 @@ def test_unsaved_snapshot_does_not_affect_the_consumer_state() -> None:
     np.testing.assert_array_equal([state for _, state in found], kept)
 
 
+@pytest.mark.planted_fault
 @pytest.mark.parametrize(("error", "is_internal"), [(ZeroDivisionError, True), (OperationalError, False)])
 def test_tracker_error_leaves_the_state_unknown(monkeypatch, caplog, error, is_internal) -> None:
     broker = make_broker()
@@ -131,5 +132,5 @@ def test_tracker_error_leaves_the_state_unknown(monkeypatch, caplog, error, is_i
     )
     assert np.isnan(snapshot.table(Kind.QUEUE).value(0, "consumer_state"))
     assert snapshot.table(Kind.QUEUE).value(0, "ready") >= 0
-    assert "consumers' states could not be computed" in caplog.text
+    assert "Consumer state calculation failed" in caplog.text
     assert ("Traceback" in caplog.text) == is_internal
