@@ -90,16 +90,21 @@ def test_worse_fault_notifies_again_and_nothing_is_called_resolved(cluster):
     assert [one.status for one in cluster.run(360, 60)["pay"]] == ["resolved"] * 3
 
 
-@pytest.mark.parametrize(("name", "worse", "better"), [("a", "alarm", "high"), ("other.a", "losing", "slow")])
-def test_critical_fault_that_eases_is_resolved_and_notifies_when_it_returns(cluster, name, worse, better):
+def test_lower_severity_is_no_recovery_but_its_return_notifies(cluster):
+    make_webhook()
+    for fault, expected in (("alarm", ["firing"]), ("high", []), ("alarm", ["firing"]), ("", ["resolved"])):
+        cluster.faults = {"a": fault}
+        assert [one.status for one in cluster.run(300, 60).get("on-call", [])] == expected
+
+
+def test_loss_that_stops_ends_and_notifies_when_it_returns(cluster):
     make_webhook()
     received = []
-    for fault in (worse, better, worse):
-        cluster.faults = {name: fault}
+    for fault in ("losing", "slow", "losing"):
+        cluster.faults = {"other.a": fault}
         received += cluster.run(480 if fault == "slow" else 240, 60)["on-call"]
     # A loss ends only after a pause, by which time the milder fault has notified.
-    eased = ["Warning", "Ended"] if worse == "losing" else ["Resolved", "Warning"]
-    assert [one.title.split(":")[0] for one in received] == ["Critical", *eased, "Critical"]
+    assert [one.title.split(":")[0] for one in received] == ["Critical", "Warning", "Ended", "Critical"]
     assert ["Still open:" in one.text for one in received if one.status == "resolved"] == [True]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
@@ -63,6 +63,7 @@ class RecipientList:
         current = {entry.row.pk for entry in entries}
         open_ids = {(evidence.id, evidence.level) for evidence in found}
         worst_levels = _find_worst_levels(found)
+        open_keys = {one.key for one in found if not one.alert and one.hold != Hold.SILENCED}
         unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:
@@ -70,7 +71,8 @@ class RecipientList:
             is_problem = row.alert_id is None
             if is_problem and (row.evidence_id, row.level) not in open_ids:
                 if listed.is_complete and not _is_unchecked(row, listed.unchecked_keys):
-                    self._end_problem(row, worst_levels)
+                    is_replaced = worst_levels.get(_get_subject(row), -1) >= row.level
+                    self._end_problem(row, is_superseded=is_replaced or row.problem_key in open_keys)
                 else:
                     self._wait_for_data(row)
                 continue
@@ -118,12 +120,12 @@ class RecipientList:
                 if row.kind == "queue" and (row.sent_ms is not None or not row.escalation):
                     self._by_queue[row.channel_id, row.vhost, row.source_queue or row.name].append(row)
 
-    def _end_problem(self, row: Recipient, worst_levels: Mapping[_Subject, int]) -> None:
+    def _end_problem(self, row: Recipient, *, is_superseded: bool) -> None:
         self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms))
         if row.sent_ms is None:
             self.update(row, hold=row.hold or Hold.RECOVERING)
-        elif not row.is_event and worst_levels.get(_get_subject(row), -1) >= row.level:
-            # A backlog isn't resolved when the queue starts to lose messages instead.
+        elif is_superseded and not row.is_event:
+            # A backlog isn't resolved when the queue starts to lose messages instead, or when it becomes less severe.
             self.update(row, hold=Hold.SUPERSEDED)
         elif row.hold == Hold.SUPERSEDED:
             # It ends together with the problem that replaced it.
@@ -224,10 +226,11 @@ class RecipientList:
         )
 
     def _update_notified_row(self, row: Recipient, evidence: Evidence, source_queue: str) -> None:
+        is_worse_again = any(one.level < row.level and one.ended_ms is None for one in self.get_open_rows(evidence))
         if (row.failure_group_id or row.is_event) and row.began_ms < evidence.began_ms:
             # It has happened again before its resolution was sent.
             self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
-        elif evidence.is_loss and not evidence.hold and not row.escalation:
+        elif (evidence.is_loss or is_worse_again) and not evidence.hold and not row.escalation:
             has_returned = row.ended_ms is not None and self._now_ms - row.ended_ms > GRACE_MS
             # More loss removes an acknowledgment.
             if has_returned or row.hold == Hold.ACKNOWLEDGED:

@@ -13,6 +13,7 @@ from brokers.core.severity import RANKS
 from brokers.findings.faults import BACKLOG
 from brokers.problems.incidents.tracking import GRACE_MS
 from brokers.problems.notifications.audience import Audience
+from brokers.problems.notifications.due_check import get_reminder_cutoff_ms
 from brokers.problems.notifications.recipients import Entry
 
 _BUILT_IN_RULES = frozenset(
@@ -69,8 +70,15 @@ class Suppression:
                 if row.alert_id and not other.alert_id and row.channel_id in self._automated:
                     continue
                 is_as_urgent = RANKS[other.severity] <= RANKS[row.severity] and other.escalation >= row.escalation
-                if is_as_urgent and cause.explains(row.began_ms, other.began_ms, other.ended_ms, self._now_ms):
+                if is_as_urgent and cause.explains(
+                    row.began_ms, other.began_ms, self._get_end_ms(other, row), self._now_ms
+                ):
                     yield other
+
+    def _get_end_ms(self, other: Recipient, row: Recipient) -> int | None:
+        """A problem that has only become less severe is no news, until a reminder is due."""
+        continues = other.hold == Hold.SUPERSEDED and other.problem_key == row.problem_key and other.closed_ms is None
+        return None if continues and (other.sent_ms or 0) > get_reminder_cutoff_ms(self._now_ms) else other.ended_ms
 
 
 def _iter_duplicates(entry: Entry) -> Iterator[Cause]:
