@@ -55,6 +55,7 @@ nav:
   - Manage:
       - guides/manage/changes.md
       - guides/manage/definitions.md
+      - guides/manage/restart.md
       - guides/manage/upgrade-readiness.md
       - guides/manage/topology.md
       - guides/manage/usage.md

@@ -1,1 +1,1 @@
-"""Checks of a whole cluster: the flow probe, load tests and upgrade readiness."""
+"""Checks of a whole cluster: restart safety, the flow probe, load tests and upgrade readiness."""

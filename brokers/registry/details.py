@@ -158,3 +158,5 @@ class NodeDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     erlang_version: str | None = None
     plugins: tuple[str, ...] = ()
     partitions: tuple[str, ...] = ()
+    # When Warren first saw the node in maintenance mode, in Unix milliseconds. A stopped node keeps that mode.
+    drained_ms: int | None = None

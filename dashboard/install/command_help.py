@@ -28,6 +28,7 @@ COMMANDS: Final = {
         "problems": "list open problems",
         "search": "find a failed message",
         "readiness": "check what a RabbitMQ upgrade would break",
+        "restart_check": "check whether a node is safe to restart",
     },
     "Messages, rules and access": {
         "route": "show where a message would be routed",

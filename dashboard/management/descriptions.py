@@ -68,6 +68,10 @@ DESCRIPTIONS: Final = {
     "reset_second_factor": (
         "Remove a user's authenticator app, passkeys and recovery codes, and sign the user out everywhere."
     ),
+    "restart_check": (
+        "Check whether a node is safe to restart, and list the queues that would stop. Exit status: 0 if it is safe, "
+        "1 if it is unsafe, down or uncertain, 2 for an error."
+    ),
     "restore": (
         "Restore a backup from this or an older version into Warren's database. Any backup can be restored into SQLite "
         "or PostgreSQL. Stop Warren first."

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 
+from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -17,6 +18,7 @@ NEAR = 0.80
 AT_THE_LIMIT = 0.95
 # Free disk space is low below this multiple of the limit.
 DISK_NEAR = 1.5
+MAINTENANCE_MINUTES = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,7 @@ class NodeHealth:
     connections: float = NAN
     leaders: float = NAN
     partitions: tuple[str, ...] = ()
+    drained_ms: int | None = None
     rabbitmq_version: str = ""
     erlang_version: str = ""
     # A short name that is unique in the cluster (see `build_node_name_shortener`). Defaults to the host.
@@ -51,6 +54,9 @@ class NodeHealth:
     def __post_init__(self) -> None:
         if not self.short:
             object.__setattr__(self, "short", _extract_host(self.name))
+
+    def is_in_planned_maintenance(self, now_ms: int) -> bool:
+        return self.drained_ms is not None and abs(now_ms - self.drained_ms) < MAINTENANCE_MINUTES * MINUTE_MS
 
     @property
     def memory_share(self) -> float | None:

@@ -130,6 +130,7 @@ def _build_node_summary(table: LatestMetrics, row: int, short: Callable[[str], s
         slot=node.slot,
         name=node.name,
         partitions=detail.partitions,
+        drained_ms=detail.drained_ms,
         rabbitmq_version=detail.rabbitmq_version or "",
         erlang_version=detail.erlang_version or "",
         short=short(node.name),

@@ -21,6 +21,7 @@ from brokers.polling.definitions.clients import (
 )
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.libraries import LibraryRecognizer
+from brokers.polling.definitions.nodes import encode_node_details
 from brokers.polling.definitions.super_streams import map_partitions_to_super_streams
 from brokers.polling.responses.channels import sum_prefetch_by_queue
 from brokers.polling.responses.protocols import detect_amqp091_only_queues
@@ -34,11 +35,11 @@ from brokers.rabbitmq.dead_letters.queues import (
     is_named_like_dead_letter_queue,
 )
 from brokers.rabbitmq.libraries import dramatiq
-from brokers.rabbitmq.management.structs import Binding, Exchange, Node, Policy, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.policies import policy
 from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router
-from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
+from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import KnownObject, ObjectName
 from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue
 
@@ -102,9 +103,7 @@ def convert_definitions_to_object_details(
     declarations.listed = frozenset(vhost.name for vhost in declared.vhosts or ())
     declarations.closed = (declared.closed or frozenset()) | declared.unsure
     if declared.nodes is not None:
-        declarations.details[Kind.NODE] = {
-            ObjectName("", node.name): _encode_node_detail(node, declared) for node in declared.nodes if node.name
-        }
+        declarations.details[Kind.NODE] = encode_node_details(declared, registered.get(Kind.NODE, {}))
     if declared.vhosts is not None:
         declarations.details[Kind.VHOST] = _encode_vhost_details(declared)
     if declared.exchanges is not None:
@@ -141,21 +140,6 @@ def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
         if is_temporary_queue(queue.name, detail):
             temporary.add(ObjectName(queue.vhost, queue.name))
     return temporary
-
-
-def _encode_node_detail(node: Node, declared: BrokerDefinitions) -> bytes:
-    overview = declared.overview
-    # Before 4.3, the node list has no versions. The overview has them for the responding node.
-    here = overview if overview is not None and overview.node == node.name else None
-    return _encoder.encode(
-        NodeDetail(
-            type=node.type,
-            rabbitmq_version=node.rabbitmq_version or (here.rabbitmq_version if here else None),
-            erlang_version=node.erlang_version or (here.erlang_version if here else None),
-            plugins=tuple(sorted(node.enabled_plugins or ())),
-            partitions=tuple(sorted(node.partitions or ())),
-        )
-    )
 
 
 def _encode_vhost_details(declared: BrokerDefinitions) -> dict[ObjectName, bytes]:

@@ -11,7 +11,6 @@ CERTIFICATE_CHECK: Final = "certificate-expiration/1/months"
 HEALTH_CHECKS: Final = {
     "alarms": "No node has a memory or disk alarm",
     "virtual-hosts": "All vhosts are running",
-    "node-is-quorum-critical": "The node is not quorum-critical",
     "quorum-queues-without-elected-leaders/all-vhosts": "Every quorum queue has a leader",
     "metadata-store/initialized": "The metadata store is ready",
     "is-in-service": "The node is in service",

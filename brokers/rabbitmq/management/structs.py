@@ -269,6 +269,9 @@ class Queue(ApiStruct, frozen=True, kw_only=True):
     leader: str | None = None
     members: list[str] | None = None
     online: list[str] | None = None
+    # Before RabbitMQ 4, and only with statistics.
+    mirrors: list[str] | None = msgspec.field(default=None, name="slave_nodes")
+    synchronized_mirrors: list[str] | None = msgspec.field(default=None, name="synchronised_slave_nodes")
     policy: str | None = None
     operator_policy: str | None = None
     effective_policy_definition: MaybeDict = None

@@ -20,7 +20,7 @@ from brokers.registry.credentials import DecryptionError
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.queries.nodes.charts import build_broker_charts, read_broker_chart_points
-from dashboard.cluster.queries.nodes.cluster import fetch_cluster_page, fetch_node_page
+from dashboard.cluster.queries.nodes.cluster import fetch_cluster_page, fetch_node_page, fetch_restart_checks
 from dashboard.cluster.queries.nodes.exchanges import build_column_headers
 from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
@@ -78,6 +78,22 @@ def node_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "cluster/node_page.html", context)
 
 
+@require_safe
+def restart_check_view(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Show the card with the verdict of each node, or of the named one."""
+    context = _build_base_context(request, broker_id)
+    name = request.GET.get("name")
+
+    def fetch() -> object:
+        started_s = clock.monotonic()
+        checks = [check for check in fetch_restart_checks(context["broker"]) if name in {None, check.node}]
+        # An open page keeps the broker busy for at most 1% of the time.
+        return {"checks": checks, "refresh_s": round(max(15, 100 * (clock.monotonic() - started_s)))}
+
+    template = "cluster/restart_check.html"
+    return _fetch_data_and_render_page(request, template, context, fetch, error_template=template)
+
+
 def _build_base_context(request: HttpRequest, broker_id: int) -> dict[str, Any]:
     rights = get_request_rights(request)
     return {
@@ -101,7 +117,11 @@ def _list_supported_operations(facts: VisibleBrokerState, *names: str) -> list[o
 
 
 def _fetch_data_and_render_page(
-    request: HttpRequest, template: str, context: dict[str, Any], fetch: Callable[[], object]
+    request: HttpRequest,
+    template: str,
+    context: dict[str, Any],
+    fetch: Callable[[], object],
+    error_template: str = "cluster/problem.html",
 ) -> HttpResponse:
     try:
         return render(request, template, {**context, "page": fetch(), "at": clock.now()})
@@ -109,11 +129,12 @@ def _fetch_data_and_render_page(
         problem = f"{error.detail} {error.remedy}"
     except DecryptionError as error:
         problem = str(error)
-    return render(request, "cluster/problem.html", {"problem": problem})
+    return render(request, error_template, {"problem": problem})
 
 
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/cluster", cluster_view, name="cluster"),
     path("brokers/<id:broker_id>/cluster/points", traffic_points_json, name="cluster_points"),
     path("brokers/<id:broker_id>/cluster/node", node_view, name="node"),
+    path("brokers/<id:broker_id>/cluster/restart-check", restart_check_view, name="restart_check"),
 ]

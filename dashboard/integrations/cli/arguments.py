@@ -79,6 +79,15 @@ def _add_readiness_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the REST API response")
 
 
+def _add_restart_check_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("node", nargs="?", help="such as rabbit@host (default: check each node)")
+    parser.add_argument(
+        "--allow-unreplicated", action="store_true", help="accept that queues with only one replica stop"
+    )
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
 def _add_messages_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     peek = verbs.add_parser("peek", aliases=["look"], help="print the first messages in a queue without removing them")
@@ -289,6 +298,7 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "queues": _add_queues_arguments,
     "problems": _add_problems_arguments,
     "readiness": _add_readiness_arguments,
+    "restart_check": _add_restart_check_arguments,
     "messages": _add_messages_arguments,
     "search": _add_search_arguments,
     "replay": _add_replay_arguments,

@@ -18,11 +18,11 @@ from dashboard.core.config.data_folder import COMMAND, is_offline_check
 from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
 
-_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
+_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "restart_check", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
 _NEVER_REMOTE: Final = frozenset({"route", "load", "user", "token"})
 # Exit status 1 is a result of these commands.
-_ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "search": 2}
+_ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "restart_check": 2, "search": 2}
 
 
 def get_error_status(command: str) -> int:

@@ -23,7 +23,7 @@ from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
 from dashboard.audit_log import api as audit
 from dashboard.charts.api import series, series_metrics
-from dashboard.cluster.api import brokers, definitions, limits, load_tests, probe, readiness, retention
+from dashboard.cluster.api import brokers, definitions, limits, load_tests, probe, readiness, restart_check, retention
 from dashboard.common.api import lists
 from dashboard.core.api.errors import ProblemError, build_error_response
 from dashboard.core.api.unknown_params import reject_unknown_params
@@ -73,6 +73,7 @@ def build_api() -> NinjaAPI:
         retention.router,
         limits.router,
         readiness.router,
+        restart_check.router,
         lists.build_list_router(LISTS.values()),
         queues.router,
         series.router,

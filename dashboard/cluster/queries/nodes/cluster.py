@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from brokers.cluster.restart_check import RestartCheck, check_restarts
 from brokers.core.text import formats
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.client import Management
@@ -62,6 +63,11 @@ def fetch_cluster_page(broker: Broker) -> ClusterPage:
     return ClusterPage(
         api.list_nodes(), api.fetch_overview().node or "", checks, _fetch_flags_and_deprecated_features(broker)
     )
+
+
+def fetch_restart_checks(broker: Broker, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
+    """Raises BrokerError or DecryptionError."""
+    return check_restarts(_create_management_api_client(broker), allow_unreplicated=allow_unreplicated)
 
 
 def fetch_node_page(broker: Broker, name: str) -> NodePage | None:

@@ -55,6 +55,8 @@ def _build_state_cell(node: NodeHealth) -> Cell:
         return Cell(text="Disk alarm", state="critical")
     if node.partitions:
         return Cell(text="Partitioned", state="critical")
+    if node.drained_ms is not None:
+        return Cell(text="In maintenance", state="warning")
     if node.running == 1:
         return Cell(text="Running", state="ok")
     return Cell(text="Unknown", state="unknown")

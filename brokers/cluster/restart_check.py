@@ -1,0 +1,108 @@
+"""Decides whether each node is safe to restart. It queries the broker, because the last poll may predate a failure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from brokers.cluster.availability import HostedQueue, find_stopping_queues, has_majority, read_replicas
+from brokers.core.text.wording import format_quantity
+from brokers.rabbitmq.management.client import Management
+from brokers.rabbitmq.management.structs import Node, Queue
+from brokers.registry.details import QueueDetail
+from brokers.registry.temporary_queues import is_temporary_queue
+
+_COLUMNS = (
+    "name,vhost,type,node,members,online,slave_nodes,synchronised_slave_nodes,durable,auto_delete,exclusive,arguments"
+)
+# Only statistics show mirrors, and a stopped replica on a running node. For more queues, they cost the broker too much.
+_MAX_QUEUES_WITH_STATISTICS = 2_000
+# RabbitMQ lists a replica as online while it is still catching up.
+_CATCH_UP_MS = 60_000
+
+
+class RestartVerdict(StrEnum):
+    SAFE = "safe"
+    UNSAFE = "unsafe"
+    UNKNOWN = "unknown"
+    # The node may be running on the other side of a partition, so this isn't the same as safe.
+    DOWN = "down"
+
+
+@dataclass(frozen=True, slots=True)
+class RestartCheck:
+    node: str
+    verdict: RestartVerdict
+    reason: str
+    # The queues and streams that are unavailable without the node.
+    queues: Sequence[HostedQueue]
+
+
+def check_restarts(api: Management, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
+    """Return each node's verdict. Raises BrokerError."""
+    is_small = (api.fetch_overview().totals.queues or 0) <= _MAX_QUEUES_WITH_STATISTICS
+    listed = api.list_queues(columns=_COLUMNS) if is_small else api.list_queue_definitions()
+    empty_vhosts = {vhost.name for vhost in api.list_vhosts()} - {queue.vhost for queue in listed}
+    hidden = next((name for name in sorted(empty_vhosts) if not api.can_access_vhost(name)), None)
+    # The nodes come last, so that a failure during the slower requests counts.
+    return judge_restarts(api.list_nodes(), listed, hidden, allow_unreplicated=allow_unreplicated)
+
+
+def judge_restarts(
+    nodes: Sequence[Node], listed: Sequence[Queue], hidden_vhost: str | None = None, *, allow_unreplicated: bool = False
+) -> list[RestartCheck]:
+    queues = sorted(HostedQueue(one.vhost, one.name, read_replicas(one)) for one in listed if not _is_temporary(one))
+    down = {node.name for node in nodes if not node.running}
+    drained = {node.name for node in nodes if node.being_drained}
+    checks = []
+    for node in nodes:
+        stopping = find_stopping_queues(queues, node.name, down=down, drained=drained)
+        blocking = [one for one in stopping if len(one.replicas.members) > 1 or not allow_unreplicated]
+        if node.name in down:
+            verdict, reason = RestartVerdict.DOWN, "The node is stopped, or the other nodes can’t reach it."
+        elif harm := _describe_harm(len(nodes), len(down), blocking):
+            verdict, reason = RestartVerdict.UNSAFE, harm
+        elif doubt := _describe_doubt(node, nodes, queues, hidden_vhost):
+            verdict, reason = RestartVerdict.UNKNOWN, doubt
+        else:
+            verdict, reason = RestartVerdict.SAFE, f"No {'replicated ' if stopping else ''}queue would stop."
+        checks.append(RestartCheck(node.name, verdict, reason, stopping))
+    return checks
+
+
+def _is_temporary(queue: Queue) -> bool:
+    detail = QueueDetail(
+        durable=queue.durable,
+        auto_delete=queue.auto_delete,
+        exclusive=queue.exclusive,
+        arguments=queue.declared_arguments,
+    )
+    return is_temporary_queue(queue.name, detail)
+
+
+def _describe_harm(nodes: int, down: int, stopping: Sequence[HostedQueue]) -> str:
+    if nodes == 1:
+        return "This is the only node, so the broker would be unavailable."
+    parts = []
+    remaining = nodes - down - 1
+    if not has_majority(remaining, nodes):
+        parts.append(f"The cluster would have no quorum, with {remaining} of {nodes} nodes running.")
+    if stopping:
+        parts.append(f"{format_quantity(len(stopping), 'queue')} would be unavailable.")
+    return " ".join(parts)
+
+
+def _describe_doubt(node: Node, nodes: Sequence[Node], queues: Sequence[HostedQueue], hidden_vhost: str | None) -> str:
+    if hidden_vhost is not None:
+        return f"The monitoring user can’t read the queues of vhost {hidden_vhost}. Grant it permissions there."
+    if any(one.partitions for one in nodes):
+        return "The cluster is partitioned."
+    if unplaced := sum(not queue.replicas.members for queue in queues):
+        return f"RabbitMQ doesn’t report the replicas of {format_quantity(unplaced, 'queue')}. Check again shortly."
+    # A node reports its uptime a few seconds after it starts, or never if statistics are disabled.
+    has_uptimes = any(one.uptime for one in nodes)
+    for other in nodes if has_uptimes else ():
+        if other is not node and other.running and (other.uptime or 0) < _CATCH_UP_MS:
+            return f"{other.name} has just started, and its replicas may be catching up. Check again in a minute."
+    return ""

@@ -1,0 +1,178 @@
+"""Whether a node is safe to restart, compared with what stops when the node is killed."""
+
+from __future__ import annotations
+
+import json
+
+import pika
+import pytest
+from msgspec.structs import replace
+
+from brokers.cluster.restart_check import judge_restarts
+from brokers.findings.current import get_current_findings
+from brokers.rabbitmq.management.structs import Node, Queue
+from dashboard.accounts.models import Role
+from tests.integrations.cli.test_remote import warren
+from tests.problems.system.test_poll_steps import poll
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_broker, make_user
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.rabbitmq.brokers import list_version_params
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.simulated.misbehaving import misbehaving_server, respond_with
+from tests.support.waiting import scale_timeout, wait_until
+from tests.support.warren.pages import signed_in
+
+__all__ = ["warren"]
+A, B, C = NODES = [Node(name=name, running=True, uptime=3_600_000) for name in "abc"]
+QUORUM = Queue(name="orders", type="quorum", members=[*"abc"], online=[*"abc"])
+CLASSIC = Queue(name="mail", type="classic", node="a")
+ARGUMENTS = {
+    "classic": {},
+    "quorum-1": {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1},
+    "quorum-2": {"x-queue-type": "quorum", "x-quorum-initial-group-size": 2},
+    "quorum-3": {"x-queue-type": "quorum"},
+    "stream-1": {"x-queue-type": "stream", "x-initial-cluster-size": 1},
+    "stream-3": {"x-queue-type": "stream"},
+}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "queue", "verdicts"),
+    [
+        (NODES, QUORUM, "safe safe safe"),
+        (NODES, replace(QUORUM, online=[*"ab"]), "unsafe unsafe safe"),
+        (NODES, replace(QUORUM, members=None), "unknown unknown unknown"),
+        (NODES, CLASSIC, "unsafe safe safe"),
+        (NODES, replace(CLASSIC, exclusive=True), "safe safe safe"),
+        (NODES, replace(CLASSIC, mirrors=["b"]), "unsafe safe safe"),
+        (NODES, replace(CLASSIC, mirrors=["b"], synchronized_mirrors=["b"]), "safe safe safe"),
+        ([A, B, replace(C, being_drained=True)], QUORUM, "unsafe unsafe safe"),
+        ([A, B, replace(C, running=False)], CLASSIC, "unsafe unsafe down"),
+        ([A, B, replace(C, uptime=None)], QUORUM, "unknown unknown safe"),
+        ([A, B, replace(C, partitions=["a"])], QUORUM, "unknown unknown unknown"),
+        ([A], replace(CLASSIC, exclusive=True), "unsafe"),
+    ],
+)
+def test_verdicts(nodes, queue, verdicts):
+    assert [check.verdict for check in judge_restarts(nodes, [queue])] == verdicts.split()
+
+
+def test_unreadable_vhost_is_never_safe():
+    assert {check.verdict for check in judge_restarts(NODES, [QUORUM], "payments")} == {"unknown"}
+
+
+def test_allowing_unreplicated_queues_still_protects_a_quorum():
+    pair = replace(QUORUM, members=[*"bc"], online=[*"bc"])
+    checks = judge_restarts(NODES, [CLASSIC, pair], allow_unreplicated=True)
+    assert [(check.verdict, len(check.queues)) for check in checks] == [("safe", 1), ("unsafe", 1), ("unsafe", 1)]
+
+
+@pytest.mark.gate
+def test_page_and_api_need_the_whole_broker(db, broker):
+    pk = register_test_broker(broker).pk
+    viewer, tenant = make_user("viewer", Role.VIEWER), make_user("tenant", (Role.VIEWER, None, "shop"))
+    [node] = make_api_client(viewer).get(f"/brokers/{pk}/restart-check").json()["nodes"]
+    assert node["verdict"] == "unsafe"
+    card = f"/brokers/{pk}/cluster/restart-check"
+    assert "This is the only node" in signed_in(viewer).get(card, {"name": node["name"]}).text
+    assert make_api_client(tenant).get(f"/brokers/{pk}/restart-check").status_code == 403
+    assert signed_in(tenant).get(card).status_code == 403
+
+
+@pytest.mark.gate
+@pytest.mark.django_db(transaction=True)
+def test_unreadable_broker_is_an_error(warren):
+    with misbehaving_server(respond_with("not RabbitMQ")) as server:
+        make_broker("prod", management_url=server.url)
+        assert warren("restart_check", "prod")[:2] == (2, "")
+
+
+@pytest.fixture(params=list_version_params())
+def cluster(request, tmp_path):
+    cluster = LocalCluster(tmp_path, request.param)
+    yield cluster
+    cluster.stop()
+
+
+def list_working_queues(node, names):
+    """Return the queues that confirm a message. A queue without a majority never responds."""
+    confirmed = set()
+
+    def publish(channel, name):
+        def record(frame):
+            if isinstance(frame.method, pika.spec.Basic.Ack) and not returned:
+                confirmed.add(name)
+
+        returned = []
+        channel.add_on_return_callback(lambda *_: returned.append(name))
+        channel.confirm_delivery(record)
+        channel.basic_publish("", name, b"x", mandatory=True)
+
+    loop = pika.adapters.select_connection.IOLoop()
+    for name in names:
+
+        def open_channel(connection, name=name):
+            connection.channel(on_open_callback=lambda channel: publish(channel, name))
+
+        pika.SelectConnection(pika.URLParameters(node.amqp), open_channel, custom_ioloop=loop)
+    loop.call_later(scale_timeout(2), loop.stop)
+    loop.start()
+    loop.close()
+    return confirmed
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.django_db(transaction=True)
+def test_verdict_matches_what_stops_with_each_node(cluster, warren):
+    broker = cluster.start(3)
+    row = register_test_broker(broker, "prod")
+    first, second, third = cluster.nodes
+
+    def declare(node, kinds):
+        with pika.BlockingConnection(pika.URLParameters(node.amqp)) as connection:
+            for kind in kinds:
+                connection.channel().queue_declare(f"{kind}.{node.node}", durable=True, arguments=ARGUMENTS[kind])
+        return {f"{kind}.{node.node}" for kind in kinds}
+
+    def list_node_problems():
+        poll(row.pk)
+        return [(one.severity, one.title) for one in get_current_findings(row.pk).findings if one.kind == "node"]
+
+    def predict(node):
+        [check] = json.loads(warren("restart_check", "prod", node.node, "--json")[1])["nodes"]
+        return {queue["name"] for queue in check["queues"]}
+
+    cluster.ctl("await_startup", number=3)
+    names = declare(second, ["quorum-3", "stream-3"])
+    wait_until(lambda: warren("restart_check", "prod")[0] == 0, 90, "every node is safe")
+    assert warren("restart_check", "prod", "rabbit@typo")[0] == 2
+
+    cluster.ctl("eval", "rabbit_maintenance:drain().", number=2)
+    assert [warren("restart_check", "prod", node.node)[0] for node in cluster.nodes] == [1, 0, 1]
+    cluster.kill(2)
+    wait_until(lambda: list_node_problems() == [("notice", "Node in maintenance")], 60, "planned maintenance")
+    wait_until(lambda: list_working_queues(first, names) == names, 60, "the queues fail over")
+    assert "no quorum" in warren("restart_check", "prod", third.node)[1]
+    cluster.restart(2)
+    cluster.ctl("await_startup", number=2)
+
+    names = names.union(*(declare(node, ARGUMENTS) for node in cluster.nodes))
+    # The first node comes last, because it can't be restarted.
+    for number, node, survivor in ((2, second, first), (3, third, first), (1, first, second)):
+        wait_until(lambda: list_working_queues(first, names) == names, 60, "every queue works")
+        wait_until(lambda: are_all_replicas_online(broker), 60, "every replica is online")
+        expected = names - predict(node)
+        assert 0 < len(expected) < len(names)
+        cluster.kill(number)
+        wait_until(lambda at=survivor, up=expected: list_working_queues(at, names) >= up, 60, "the others fail over")
+        assert list_working_queues(survivor, names) == expected
+        if node is not first:
+            wait_until(lambda: list_node_problems() == [("critical", "Node down")], 60, "an outage")
+            cluster.restart(number)
+
+
+def are_all_replicas_online(broker):
+    replicated = [queue for queue in broker.api("GET", "queues") if queue["type"] != "classic"]
+    return all(queue.get("members") and set(queue["members"]) == set(queue["online"]) for queue in replicated)
