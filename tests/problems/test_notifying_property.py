@@ -104,16 +104,20 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                 by_whom="ada",
                 selection=NameSelection.from_fields(name),
             )
+        eased = set()
         # The last faults outlast every delay: recovery, a cause that has just ended, and batching.
         for faults, seconds in [*phases, (phases[-1][0], 600)]:
             cluster.faults, cluster.failing_channel = faults, failing if seconds < 600 else ""
+            # A problem that has eased is still open, and is news again if it becomes critical.
+            eased |= {one.fault.key for one in cluster.problems.all if one.severity != "critical"}
             for channel, messages in cluster.run(seconds, 60).items():
                 for message in messages:
                     reported = {
                         (one.problem, max(one.alert, 0), one.severity or message.severity, message.rule)
                         for one in message.objects
                     }
-                    assert message.is_resolved or not reported & known[channel], "sent twice"
+                    repeated = {(key, severity) for key, _, severity, _ in reported & known[channel]}
+                    assert message.is_resolved or repeated <= {(key, "critical") for key in eased}, "sent twice"
                     names |= {one.problem: one.name for one in message.objects}
                     ever_sent[channel] |= {one.problem for one in message.objects if not message.is_resolved}
                     assert not silenced & {one.name for one in message.objects}
@@ -135,9 +139,8 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                 # A delivery that failed counts for its own problem, but never as the cause of another.
                 told |= undelivered[channel] & {problem.fault.key}
                 assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
-        # Whatever a channel still takes for critical is, so that the next occurrence will be news.
+        # Whatever a channel still takes for critical is open, or a critical problem has replaced it.
         critical = {one.fault.name for one in cluster.problems.all if one.severity == "critical"}
-        assert {
-            names[key] for own in known.values() for key, _, severity, _ in own if severity == "critical"
-        } <= critical
+        unresolved = {key for own in known.values() for key, _, severity, _ in own if severity == "critical"}
+        assert {names[key] for key in unresolved - {one.fault.key for one in cluster.problems.all}} <= critical
         transaction.set_rollback(True)

@@ -18,7 +18,7 @@ from brokers.alerts.models import Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.public_url import build_notification_link, load_link_origin
 from brokers.alerts.templates import GENERIC_NOTES
-from brokers.core.severity import ALERT_SEVERITIES, get_highest_severity
+from brokers.core.severity import ALERT_SEVERITIES, Severity, get_highest_severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
 from brokers.findings.health.broker_facts import BrokerFacts
@@ -214,14 +214,18 @@ class FiringMessageBuilder:
 
 def _has_news(row: Recipient, now_ms: int) -> bool:
     """Return whether the channel hasn't been told about the problem, or the loss, event or failure has recurred."""
-    can_recur = row.is_loss or row.is_event or bool(row.failure_group_id)
+    can_recur = row.is_loss or row.is_event or bool(row.failure_group_id) or _is_critical_again(row)
     return row.sent_ms is None or (can_recur and row.due_ms is not None and row.due_ms <= now_ms)
+
+
+def _is_critical_again(row: Recipient) -> bool:
+    return row.severity == Severity.CRITICAL and row.due_ms is not None and row.began_ms > (row.sent_ms or 0)
 
 
 def _get_prefix(entries: Sequence[Entry], severity: str) -> str:
     if entries[0].row.escalation:
         return "Escalated"
-    if all(row.sent_ms is not None and not row.is_event for row, _ in entries):
+    if all(row.sent_ms is not None and not (row.is_event or _is_critical_again(row)) for row, _ in entries):
         return "Still firing"
     return ALERT_SEVERITIES[severity]
 

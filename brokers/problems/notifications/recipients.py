@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
 from brokers.alerts.models import Hold, Recipient
+from brokers.core.severity import Severity
 from brokers.problems.incidents.broker_problems import BrokerProblems
 from brokers.problems.incidents.tracking import GRACE_MS
 from brokers.problems.notifications.audience import Audience
@@ -187,7 +188,7 @@ class RecipientList:
         row = next((row for row in own if row.level == evidence.level), None)
         source_queue = "" if channel_id in self._audience.automated else evidence.source_queue
         if row and row.sent_ms is not None:
-            self._update_notified_row(row, evidence, source_queue)
+            self._update_notified_row(row, evidence, source_queue, delay_ms)
             return row
         values = {
             "team_id": team_id,
@@ -225,13 +226,15 @@ class RecipientList:
             **values,
         )
 
-    def _update_notified_row(self, row: Recipient, evidence: Evidence, source_queue: str) -> None:
-        is_worse_again = any(one.level < row.level and one.ended_ms is None for one in self.get_open_rows(evidence))
+    def _update_notified_row(self, row: Recipient, evidence: Evidence, source_queue: str, delay_ms: int) -> None:
+        has_returned = row.ended_ms is not None and self._now_ms - row.ended_ms > GRACE_MS
         if (row.failure_group_id or row.is_event) and row.began_ms < evidence.began_ms:
             # It has happened again before its resolution was sent.
             self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
-        elif (evidence.is_loss or is_worse_again) and not evidence.hold and not row.escalation:
-            has_returned = row.ended_ms is not None and self._now_ms - row.ended_ms > GRACE_MS
+        elif has_returned and row.hold == Hold.SUPERSEDED and evidence.severity == Severity.CRITICAL:
+            # It was never resolved, but pages and escalates like a new problem.
+            self.update(row, began_ms=self._now_ms, due_ms=self._now_ms + delay_ms)
+        elif evidence.is_loss and not evidence.hold and not row.escalation:
             # More loss removes an acknowledgment.
             if has_returned or row.hold == Hold.ACKNOWLEDGED:
                 self.update(row, due_ms=self._now_ms)

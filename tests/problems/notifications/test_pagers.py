@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from brokers.alerts.channels.services import create_channel
 from brokers.alerts.delivery import send_due_notifications
-from brokers.alerts.models import Notification, Recipient
+from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.registry.selection import NameSelection
@@ -77,6 +77,17 @@ def test_reminders_page_only_once_and_a_higher_severity_pages_again(scene, servi
     scene.report()
     assert pager.watch(scene, 300) == ["closed", "closed"]
     assert not pager.open
+
+
+@pytest.mark.parametrize("least", ["warning", "critical"])
+def test_problem_that_is_critical_again_pages_again(scene, pager, settings, least):
+    settings.WARREN_REMIND_HOURS = 4
+    Channel.objects.update(least=least)
+    for severity, effects in ((Severity.CRITICAL, ["paged"]), (Severity.WARNING, []), (Severity.CRITICAL, ["paged"])):
+        scene.report(replace(FAILING, severity=severity))
+        assert pager.watch(scene, 240) == effects
+    scene.report()
+    assert pager.watch(scene, 300) == ["closed", "closed"]
 
 
 def test_escalation_to_the_same_pager_pages_again(scene, pager):
