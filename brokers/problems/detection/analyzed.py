@@ -30,11 +30,10 @@ def require_analysis(context: Context, step: Step) -> HealthAnalysis:
     return analysis
 
 
-def keep_findings_after_failure(context: Context, part: str, findings: list[Finding]) -> list[Finding]:
-    """Add the previous findings if the part of the poll that computes their state is failing."""
-    slots = {one.slot for one in findings}
-    missing = [one for one in context.previous if one.slot not in slots]
-    return findings + missing if missing and has_part_failed(part, context.broker.pk) else findings
+def require_poll_part(context: Context, part: str) -> None:
+    """Raise MissingInputError if the part of the poll that computes a detector's metrics is failing."""
+    if has_part_failed(part, context.broker.pk):
+        raise MissingInputError(part)
 
 
 def list_running_nodes(context: Context) -> list[NodeHealth]:

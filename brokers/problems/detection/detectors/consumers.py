@@ -25,8 +25,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (
     build_queue_findings,
     describe_consumers,
-    keep_findings_after_failure,
     require_analysis,
+    require_poll_part,
 )
 from brokers.problems.detection.consumer_advice import UNACKED_GROWING, describe_unacked_growth, fit_advice_to_evidence
 from brokers.problems.detection.detector import Context, Detector, Result
@@ -63,14 +63,14 @@ CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items(
 
 
 def _detect(context: Context) -> Result:
+    require_poll_part(context, STATES_PART)
     findings: list[Finding] = []
     for group in require_analysis(context, Step.CONSUMERS).groups[Step.CONSUMERS]:
         template = _TEMPLATES[group.state or ConsumerState.STOPPED]
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
     findings = flag_unused_queues(context.snapshot, findings)
-    findings = fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings))
-    return Result(keep_findings_after_failure(context, STATES_PART, findings))
+    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
 
 
 def _skip_delay_after_surges(context: Context, findings: list[Finding]) -> list[Finding]:

@@ -16,8 +16,8 @@ from brokers.metrics.lag.derived_columns import FAILURES_PART
 from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.problems.detection.analyzed import (
     build_queue_findings,
-    keep_findings_after_failure,
     require_analysis,
+    require_poll_part,
 )
 from brokers.problems.detection.detector import Context, Detector, Result
 
@@ -48,6 +48,7 @@ _TEMPLATES = {
 
 
 def _detect(context: Context) -> Result:
+    require_poll_part(context, FAILURES_PART)
     failures = require_analysis(context, Step.FAILING).failures
     findings = []
     for state, template in _TEMPLATES.items():
@@ -56,7 +57,7 @@ def _detect(context: Context) -> Result:
         for slot, finding in build_queue_findings(context.snapshot, slots, template).items():
             detail = describe_queue_failure(context.snapshot, slot, failures[slot])
             findings.append(_add_measurements(finding, failures[slot], detail))
-    return Result(keep_findings_after_failure(context, FAILURES_PART, findings))
+    return Result(findings)
 
 
 def _add_measurements(finding: Finding, failure: QueueFailure, detail: str) -> Finding:

@@ -22,11 +22,13 @@ from brokers.findings.health.streams import (
     load_stream_summary,
 )
 from brokers.metrics.current_values import flag_streams
+from brokers.metrics.lag.derived_columns import STATES_PART
 from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.lag.streams.positions import MISSING_MS
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.streams import StreamReaderSummary
+from brokers.problems.detection.analyzed import require_poll_part
 from brokers.problems.detection.clients.reading import quote_names
 from brokers.problems.detection.detector import Context, Detector, Result
 
@@ -55,6 +57,7 @@ _TEXTS: Final = {
 
 
 def detect_unread_streams(context: Context) -> Result:
+    require_poll_part(context, STATES_PART)
     snapshot = context.snapshot
     table = snapshot.table(Kind.QUEUE)
     is_unhealthy = np.isin(table.get_metric_values("consumer_state"), list(_TEXTS))

@@ -14,6 +14,8 @@ from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.details import decode_object_detail
 from brokers.findings.health.outcomes import ExitHistory, load_exit_history
 from brokers.findings.health.steps import Step
+from brokers.jobs.periodic.parts import has_part_failed
+from brokers.metrics.lag.derived_columns import FAILURES_PART
 from brokers.metrics.lag.exits.losses import Losses, find_losses
 from brokers.metrics.lag.exits.routes import get_exit_settings
 from brokers.metrics.series.compact import KEEP_MS
@@ -109,7 +111,7 @@ def _count_heavy_losses(context: Context, episodes: _Episodes) -> set[tuple[int,
             episode.since_ms = max(episode.since_ms, at_ms - _FAILING_MS)
         episode.is_heavy = True
         ongoing.add((slot, episode.reason))
-    if analysis.failed & {Step.MESSAGE_LOSS, Step.FAILING}:
+    if analysis.failed & {Step.MESSAGE_LOSS, Step.FAILING} or has_part_failed(FAILURES_PART, context.broker.pk):
         ongoing.update(key for key, episode in episodes.by_key.items() if episode.is_heavy)
     return ongoing
 
