@@ -66,7 +66,7 @@ def judge_restarts(
         elif doubt := _describe_doubt(node, nodes, queues, hidden_vhost):
             verdict, reason = RestartVerdict.UNKNOWN, doubt
         else:
-            verdict, reason = RestartVerdict.SAFE, f"No {'replicated ' if stopping else ''}queue would stop."
+            verdict, reason = RestartVerdict.SAFE, _describe_safety(nodes, listed, node, stopping)
         checks.append(RestartCheck(node.name, verdict, reason, stopping))
     return checks
 
@@ -91,6 +91,19 @@ def _describe_harm(nodes: int, down: int, stopping: Sequence[HostedQueue]) -> st
     if stopping:
         parts.append(f"{format_quantity(len(stopping), 'queue')} would be unavailable.")
     return " ".join(parts)
+
+
+def _describe_safety(
+    nodes: Sequence[Node], listed: Sequence[Queue], node: Node, stopping: Sequence[HostedQueue]
+) -> str:
+    reason = "No queue would stop."
+    if stopping:
+        reason = "No replicated queue would stop."
+    elif any(queue.node == node.name and _is_temporary(queue) for queue in listed):
+        reason = "Only temporary queues can stop."
+    if len(listed) > _MAX_QUEUES_WITH_STATISTICS or not any(one.uptime for one in nodes):
+        reason += " Warren can’t check that the replicas on running nodes are ready."
+    return reason
 
 
 def _describe_doubt(node: Node, nodes: Sequence[Node], queues: Sequence[HostedQueue], hidden_vhost: str | None) -> str:

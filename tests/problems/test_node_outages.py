@@ -17,13 +17,14 @@ class ThreeNodes(Cluster):
 
     down = ""
     members = "abc"
+    stopped_replicas = ""
     # Of node `a`.
     drained_ms = None
 
     def build_objects(self, step):
         details = {"a": NodeDetail(drained_ms=self.drained_ms), "b": NodeDetail(), "c": NodeDetail()}
         nodes = [SnapshotObject("", name, {"running": float(name not in self.down)}, details[name]) for name in "abc"]
-        online = tuple(name for name in self.members if name not in self.down)
+        online = tuple(name for name in self.members if name not in self.down + self.stopped_replicas)
         detail = QueueDetail(type="quorum", members=tuple(self.members), online=online)
         queue = snapshot_queue("/", "orders", detail=detail, ready=0, unacked=0, consumers=1)
         return super().build_objects(step) | {Kind.NODE: nodes, Kind.QUEUE: [queue]}
@@ -60,6 +61,8 @@ def test_drained_node_is_planned_for_15_minutes(cluster, down, title):
     cluster.drained_ms = cluster.clock.now_ms
     assert cluster.notify(14) == []
     assert cluster.notify(4) == [f"Warning: {title}"]
+    cluster.down = "a"
+    assert not [one for one in cluster.notify(3) if one.startswith("Resolved")]
 
 
 def test_drain_does_not_excuse_a_queue_that_is_down(cluster):
@@ -74,8 +77,10 @@ def test_drain_does_not_excuse_a_queue_that_is_down(cluster):
     assert cluster.notify(3) == ["Resolved: Node down (a on shop)"]
 
 
-def test_queue_with_two_replicas_is_reported_until_it_has_three(cluster):
-    cluster.members = "ab"
+@pytest.mark.parametrize("fault", [{"members": "ab"}, {"stopped_replicas": "c"}])
+def test_queue_with_two_replicas_is_reported_until_it_has_three(cluster, fault):
+    vars(cluster).update(fault)
     assert cluster.notify(4) == ["Warning: Queues without redundancy (shop)"]
     cluster.members = "abc"
+    cluster.stopped_replicas = ""
     assert cluster.notify(3) == ["Resolved: Queues without redundancy (shop)"]

@@ -64,7 +64,7 @@ def _build_finding(context: Context, analysis: HealthAnalysis, node: NodeHealth,
         return replace(_MAINTENANCE, detail=f"The node was drained before it stopped. {status}")
     if any(vhost.readable is False for vhost in analysis.vhosts):
         return replace(_DOWN, detail=f"{status} Queues in the vhosts that Warren can’t read may be unavailable.")
-    detail = f"{status} No queue depends on this node alone, but the cluster has less redundancy."
+    detail = f"{status} No queue is known to be unavailable, but the cluster has less redundancy."
     return replace(_DOWN, severity=Severity.WARNING, detail=detail)
 
 
