@@ -228,16 +228,16 @@ class RecipientList:
 
     def _update_notified_row(self, row: Recipient, evidence: Evidence, source_queue: str, delay_ms: int) -> None:
         has_returned = row.ended_ms is not None and self._now_ms - row.ended_ms > GRACE_MS
+        # More loss removes an acknowledgment.
+        is_further_loss = evidence.is_loss and (has_returned or row.hold == Hold.ACKNOWLEDGED)
         if (row.failure_group_id or row.is_event) and row.began_ms < evidence.began_ms:
             # It has happened again before its resolution was sent.
             self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
         elif has_returned and row.hold == Hold.SUPERSEDED and evidence.severity == Severity.CRITICAL:
             # It was never resolved, but pages and escalates like a new problem.
             self.update(row, began_ms=self._now_ms, due_ms=self._now_ms + delay_ms)
-        elif evidence.is_loss and not evidence.hold and not row.escalation:
-            # More loss removes an acknowledgment.
-            if has_returned or row.hold == Hold.ACKNOWLEDGED:
-                self.update(row, due_ms=self._now_ms)
+        elif is_further_loss and not evidence.hold and not row.escalation:
+            self.update(row, due_ms=self._now_ms)
         self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
         if source_queue and not row.group.startswith("incident:"):
             self.update(row, source_queue=source_queue)
