@@ -159,7 +159,7 @@ def test_verdict_matches_what_stops_with_each_node(cluster, warren):
     cluster.ctl("await_startup", number=2)
 
     names = names.union(*(declare(node, ARGUMENTS) for node in cluster.nodes))
-    # The first node comes last, because it can't be restarted.
+    # The first node comes last, because Warren connects to it.
     for number, node, survivor in ((2, second, first), (3, third, first), (1, first, second)):
         wait_until(lambda: list_working_queues(first, names) == names, 60, "every queue works")
         wait_until(lambda: are_all_replicas_online(broker), 60, "every replica is online")

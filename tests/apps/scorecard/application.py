@@ -40,6 +40,7 @@ class Environment:
 
     cluster: LocalCluster
     broker: TestBroker
+    amqp_port: int
     mqtt_port: int
     folder: Path
     started_s: float = 0
@@ -100,6 +101,8 @@ class Application:
         # New connections use these.
         self.user = workload.team
         self.vhost = workload.vhost
+        # The number of a node, or 0 for the broker's main address.
+        self.node = 0
         # Calls the management API as an administrator.
         self.api = environment.broker.api
         self.fault_s = workload.fault_s or math.inf
@@ -113,11 +116,17 @@ class Application:
     def is_broken(self) -> bool:
         return self.now >= self.fault_s
 
-    def build_url(self, node: int = 1) -> str:
-        port = self.environment.cluster.nodes[node - 1].amqp_port
+    def sleep_until(self, at: float) -> None:
+        """Wait, or end the calling client if the run stops first."""
+        if self.environment.stopped.wait(max(0, at - self.now)):
+            sys.exit()
+
+    def build_url(self, node: int = 0) -> str:
+        node = node or self.node
+        port = self.environment.cluster.nodes[node - 1].amqp_port if node else self.environment.amqp_port
         return f"amqp://{self.user}:{self.environment.broker.password}@127.0.0.1:{port}/{self.vhost}"
 
-    def connect(self, role: str, node: int = 1, heartbeat: int | None = None) -> pika.BlockingConnection:
+    def connect(self, role: str, node: int = 0, heartbeat: int | None = None) -> pika.BlockingConnection:
         parameters = pika.URLParameters(self.build_url(node))
         parameters.socket_timeout = parameters.stack_timeout = 120
         parameters.heartbeat = heartbeat
@@ -167,7 +176,7 @@ class Application:
                 return
             yield number
 
-    def declare(self, suffix: str = "work", arguments: dict[str, Any] | None = None, node: int = 1) -> str:
+    def declare(self, suffix: str = "work", arguments: dict[str, Any] | None = None, node: int = 0) -> str:
         """Declare a queue, and bind it by its name to the application's exchange."""
         queue = f"{self.name}.{suffix}"
         with self.connect("setup", node) as connection:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from tests.apps.scorecard.application import ROOT, Environment
@@ -13,6 +14,7 @@ from tests.support.installs.npm import install_npm_packages
 from tests.support.rabbitmq.brokers import ProductionBroker, TestBroker
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.production_profile import build_node_options
+from tests.support.servers.balancer import run_balancer
 from tests.support.servers.certificates import make_certificate
 from tests.support.warren.dashboard_server import free_port
 
@@ -31,7 +33,11 @@ def start_broker(
         mqtt_port = free_port()
         plugins = [*setup.plugins, "rabbitmq_event_exchange"] if event_exchange else [*setup.plugins]
         broker = _start_nodes(cluster, setup, _build_config(setup, cluster.folder, mqtt_port), plugins)
-        environment = Environment(cluster, broker, mqtt_port, folder)
+        amqp_port = cluster.nodes[0].amqp_port
+        if setup.has_balancer:
+            amqp_port, management_port = stack.enter_context(run_balancer(cluster.nodes))
+            broker = replace(broker, management=f"http://127.0.0.1:{management_port}")
+        environment = Environment(cluster, broker, amqp_port, mqtt_port, folder)
         stack.callback(environment.stop)
         for vhost in {workload.vhost for workload in workloads}:
             broker.add_vhost(vhost)

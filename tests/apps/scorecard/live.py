@@ -15,8 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import requests
-
 from tests.apps.scorecard.application import Application, Environment
 from tests.apps.scorecard.broker import start_broker
 from tests.apps.scorecard.observer import CallApi, Observer, observe
@@ -96,15 +94,13 @@ def _record_responses(environment: Environment, workloads: Sequence[Workload], s
     """Write a header line, and a line of responses for each poll."""
     broker = environment.broker
     started_s = environment.started_s
-    with requests.Session() as session, gzip.open(environment.folder / _RESPONSES, "wt", compresslevel=1) as file:
-        session.auth = (broker.warren_settings["username"], broker.password)
-        session.trust_env = False
+    with gzip.open(environment.folder / _RESPONSES, "wt", compresslevel=1) as file:
         header = {"url": broker.management, "started_s": started_s, "workloads": [one.name for one in workloads]}
         print(json.dumps(header), file=file)
         for poll in itertools.count():
             at_s = time.time() - started_s
             environment.raise_if_program_exited()
-            responses = fetch_responses(session, environment.cluster.nodes, [one.team for one in workloads], poll)
+            responses = fetch_responses(broker, environment.cluster.nodes, [one.team for one in workloads], poll)
             print(json.dumps([round(at_s, 2), responses]), file=file, flush=True)
             if at_s >= seconds or environment.stopped.wait(max(0, started_s + at_s + POLL_S - time.time())):
                 break

@@ -21,6 +21,8 @@ class Setup:
 
     name: str
     nodes: int = 1
+    # Clients and the management API go through a load balancer.
+    has_balancer: bool = False
     # The production profile with the stream plugins, and only a monitoring user for Warren.
     is_production: bool = True
     # Overrides rabbitmq.conf settings.
@@ -73,7 +75,10 @@ class Workload:
     ending: str = ""
     # When the team marks its problems as expected.
     expected_s: float = math.inf
-    # Nothing is scored from then on, because another workload takes the broker down.
+    # How many warnings a healthy workload may send.
+    allowed_warnings: int = 0
+    # Only this period is scored, because other workloads take nodes down.
+    from_s: float = 0
     until_s: float = math.inf
     # Clients start again after an AMQP error, instead of failing the run.
     reconnects: bool = False
@@ -93,7 +98,9 @@ class Workload:
     @property
     def needed_s(self) -> float:
         """How long the workload must run to be scored."""
-        return self.fault_s + self.deadline_s if self.fault_s and not self.ending else self.setup.duration_s
+        if self.fault_s and not self.ending and not self.setup.has_balancer:
+            return self.fault_s + self.deadline_s
+        return self.setup.duration_s
 
     @property
     def vhost(self) -> str:

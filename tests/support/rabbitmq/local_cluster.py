@@ -6,10 +6,12 @@ import json
 import os
 import secrets
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -28,6 +30,10 @@ class _Node(LocalRabbitMQ):
     def __init__(self, folder: Path, installation: Installation) -> None:
         super().__init__(folder, server=installation.server)
         self._search_path = installation.search_path
+
+    @property
+    def server(self) -> subprocess.Popen[bytes]:
+        return self._processes[-1]
 
     def _build_environment(self, broker: LocalBroker) -> dict[str, str]:
         return super()._build_environment(broker) | {"PATH": self._search_path}
@@ -79,6 +85,8 @@ class LocalCluster:
         self._installation = install_rabbitmq(version)
         self.nodes: list[LocalBroker] = []
         self._running: list[_Node] = []
+        # A node exits with the thread that started it.
+        self._parent = ThreadPoolExecutor(1)
 
     def start(
         self, nodes: int = 3, *, prometheus: bool = True, config: str = "", plugins: Sequence[str] = ()
@@ -106,14 +114,39 @@ class LocalCluster:
             nodes=[{"name": each.node, "amqp": each.amqp, "management": each.management} for each in self.nodes],
         )
 
-    def kill(self, number: int) -> None:
-        """Kill node `number` (counted from 1) immediately."""
-        self._running[number - 1].stop(0.0)
+    def send_signal(self, number: int, which: signal.Signals) -> None:
+        self._running[number - 1].server.send_signal(which)
 
-    def restart(self, number: int) -> None:
-        """Restart a killed node and wait for it. Node 1 can't be restarted, because all nodes use its epmd."""
-        node = self._running[number - 1]
-        node.start(self.nodes[number - 1], with_epmd=False)
+    def kill(self, number: int, grace_s: float = 0) -> None:
+        """Kill node `number` (counted from 1), after giving it `grace_s` to shut down."""
+        server = self._running[number - 1].server
+        if grace_s:
+            server.terminate()
+            with suppress(subprocess.TimeoutExpired):
+                server.wait(grace_s)
+        server.kill()
+        server.wait()
+
+    def wipe(self, number: int) -> None:
+        """Delete a killed node's data, and remove it from the cluster. It joins as a new node when it restarts."""
+        shutil.rmtree(self._running[number - 1].folder / "data")
+        # The command fails for a queue that has no other replica, but still removes the node.
+        self.ctl("forget_cluster_node", self.nodes[number - 1].node, check=False)
+
+    @contextmanager
+    def isolate(self, number: int) -> Iterator[None]:
+        """Cut a running node's links to the other nodes. Clients can still reach both sides."""
+        others = ", ".join(f"'{one.node}'" for one in self.nodes if one is not self.nodes[number - 1])
+        cut = "{erlang:set_cookie(N, isolated), erlang:disconnect_node(N)}"
+        self.ctl("eval", f"[{cut} || N <- [{others}]].", number=number)
+        yield
+        self.ctl("eval", f"[erlang:set_cookie(N, erlang:get_cookie()) || N <- [{others}]].", number=number)
+
+    def restart(self, *numbers: int) -> None:
+        """Restart killed nodes, and wait until the whole cluster is running."""
+        for number in numbers:
+            node = self._running[number - 1]
+            self._parent.submit(node.start, self.nodes[number - 1], with_epmd=False).result()
         self._wait_for_nodes(len(self.nodes), node)
 
     def restart_only_node(self, down_s: float, *, wipe: bool = False) -> None:
@@ -130,7 +163,7 @@ class LocalCluster:
         node.start(self.nodes[0])
         self._wait_for_nodes(1, node)
 
-    def ctl(self, *arguments: str, number: int = 1) -> str:
+    def ctl(self, *arguments: str, number: int = 1, check: bool = True) -> str:
         """Run rabbitmqctl on node `number` and return what it prints."""
         server = self._installation.server
         one = self.nodes[number - 1]
@@ -147,13 +180,14 @@ class LocalCluster:
             timeout=scale_timeout(300),
             check=False,
         )
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode == 0 or not check, done.stdout + done.stderr
         return done.stdout
 
     def stop(self) -> None:
         """Stop all nodes."""
         for node in reversed(self._running):
             node.stop(1.0)
+        self._parent.shutdown()
 
     def _wait_for_nodes(self, nodes: int, newest: _Node) -> None:
         """Wait until the first node's management API lists `nodes` running nodes."""

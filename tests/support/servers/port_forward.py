@@ -22,6 +22,9 @@ class PortForward(socketserver.ThreadingTCPServer):
         self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
         self.clients: list[socket.socket] = []
 
+    def connect_upstream(self) -> socket.socket:
+        return socket.create_connection(("127.0.0.1", urlsplit(self.target).port))
+
     def inspect(self, data: bytes) -> None:
         """Called with the bytes that clients send."""
 
@@ -38,8 +41,7 @@ class _Relay(socketserver.BaseRequestHandler):
 
     def handle(self) -> None:
         self.server.clients.append(self.request)
-        port = urlsplit(self.server.target).port
-        with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)) as upstream:
+        with suppress(ConnectionError), self.server.connect_upstream() as upstream:
             other = {self.request: upstream, upstream: self.request}
             for end in other:
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
