@@ -132,9 +132,7 @@ def release_claim(broker_id: int, token: str, poll_type: PollType = PollType.MET
     return _build_lease(broker_id, token, poll_type).release()
 
 
-def release_claim_after_storage_error(
-    broker_id: int, token: str, now_ms: int, kind: str, detail: str, remedy: str
-) -> None:
+def release_claim_after_own_error(broker_id: int, token: str, now_ms: int, kind: str, detail: str, remedy: str) -> None:
     """Release the claim of a poll whose results could not be stored, and record the error."""
     _build_lease(broker_id, token, PollType.METRICS).release(
         last_tick_ms=now_ms,

@@ -19,7 +19,7 @@ from django.db import DatabaseError, connection
 
 from brokers.core import clock
 from brokers.core.disk_full import is_disk_full
-from brokers.polling.claims import release_claim_after_storage_error
+from brokers.polling.claims import release_claim_after_own_error
 
 logger = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ def record_disk_full_error(broker_id: int, token: str, error: DatabaseError, now
     clear_disk_space_cache()
     try:
         detail = f"{ON_SERVER}, so the latest metrics could not be stored."
-        release_claim_after_storage_error(broker_id, token, now_ms, "storage", detail, REMEDY)
+        release_claim_after_own_error(broker_id, token, now_ms, "storage", detail, REMEDY)
     except DatabaseError as again:
         logger.error("Broker %s: the storage error could not be recorded either: %s", broker_id, again)
 

@@ -10,7 +10,7 @@ from django.db import DatabaseError
 from brokers.core import by_broker, clock
 from brokers.jobs.periodic.parts import record_failure
 from brokers.polling import clock_reset, previous_snapshots
-from brokers.polling.claims import POLL_SPAN_MS, extend_claim, release_claim_after_storage_error
+from brokers.polling.claims import POLL_SPAN_MS, extend_claim, release_claim_after_own_error
 from brokers.polling.disk import record_disk_full_error
 from brokers.polling.extra_metrics import build_source_annotations
 from brokers.polling.outcome import PollFailure, PollOutcome, store_failure, store_snapshot
@@ -50,7 +50,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
         if reason := clock_reset.explain_polling_pause_after_clock_reset(
             broker.poll_state, responses.answers.at_ms, poll.effective_interval_ms
         ):
-            release_claim_after_storage_error(
+            release_claim_after_own_error(
                 broker_id, token, clock.now_ms(), clock_reset.ERROR_KIND, reason, clock_reset.REMEDY
             )
             return PollOutcome.FAILED
@@ -94,5 +94,5 @@ def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
         record_failure(error)
         detail = f"Polling failed with an internal error ({type(error).__name__})."
         remedy = "Check the worker's log for details."
-        release_claim_after_storage_error(broker_id, token, clock.now_ms(), INTERNAL_ERROR, detail, remedy)
+        release_claim_after_own_error(broker_id, token, clock.now_ms(), INTERNAL_ERROR, detail, remedy)
         return PollOutcome.FAILED
