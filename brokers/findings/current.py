@@ -45,7 +45,7 @@ class CurrentFindings:
         """The findings that are on a queue or that report its loss, by vhost and name."""
         found: dict[tuple[str, str], list[Finding]] = {}
         for finding in self.findings:
-            queues = set(finding.queues if finding.is_loss else ())
+            queues = set(finding.queues if finding.is_loss and not finding.spares_queues else ())
             if finding.kind == "queue":
                 queues.add((finding.vhost, finding.name))
             for queue in queues:

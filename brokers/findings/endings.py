@@ -1,27 +1,24 @@
-"""Finds what happened to an object whose problem or alert ended without a recovery."""
+"""Finds what happened to an object whose problem or alert ended without evidence of a recovery."""
 
 from __future__ import annotations
 
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
 from functools import cache
 from typing import NamedTuple
 
 import numpy as np
 
+from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.jobs.periodic.parts import run_part
 from brokers.metrics.lag.exits import frames as polls
-from brokers.metrics.lag.exits.drops import DropJudge, find_drops, get_margin_ms
-from brokers.metrics.lag.exits.ledger import Flags
-from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
+from brokers.metrics.lag.exits.routes import get_exit_settings
 from brokers.metrics.lag.statistics_interval import Floats
-from brokers.metrics.series.codec import Snapshot, Table
-from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL
-from brokers.registry.details import DOWN
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, KnownObject
 
@@ -46,15 +43,8 @@ class End(NamedTuple):
     at_ms: int
 
 
-class _Removal(NamedTuple):
-    """A backlog that deliveries don't account for."""
-
-    messages: float = 0
-    is_certain: bool = True
-
-
 def find_endings(broker_id: int, ends: Collection[End]) -> dict[End, str]:
-    """Return a sentence for each object that was deleted, or that lost its backlog without delivering it."""
+    """Return a sentence for each object that was deleted, or whose backlog is gone without deliveries."""
     if not ends:
         return {}
     unknown = dict.fromkeys(ends, "Warren could not check whether it recovered.")
@@ -93,7 +83,6 @@ def _load_objects(broker_id: int, ends: Collection[End]) -> dict[tuple[str, str,
 
 
 def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_ms: int) -> Iterator[tuple[End, str]]:
-    snapshot = get_latest_snapshot(broker_id) or LatestSnapshot.without_metrics(broker_id, at_ms)
     slots = np.unique([queue.slot for queue in queues.values()]).astype(np.uint32)
     frames = polls.load_stored_frames(broker_id, at_ms - _LOOKBACK_MS, at_ms + _LOOKAHEAD_MS, slots.tolist())
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames]).reshape(-1, len(slots))
@@ -101,29 +90,37 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
     counted = polls.select_counted(frames)
 
     @cache
-    def find_consumed(first: int, last: int) -> Flags:
-        """Thousands of backlogs can recover together, so rule those out in bulk."""
-        covering = polls.select_covering(counted, frames[first].at_ms, frames[last].at_ms + _SLACK_MS)
-        consumed: Flags = polls.count_outflow(covering, slots) >= depths[first] - depths[last]
-        return consumed
+    def is_deletion_confirmed() -> bool:
+        snapshot = get_latest_snapshot(broker_id)
+        return snapshot is None or ClusterHistory(snapshot).is_stable
+
+    @cache
+    def count_outflow(first: int, last: int) -> Floats:
+        """Thousands of backlogs can recover together, so count in bulk."""
+        period = (frames[first].at_ms - _SLACK_MS, frames[last].at_ms + _SLACK_MS)
+        return polls.count_outflow(polls.select_covering(counted, *period), slots)
 
     for end, queue in queues.items():
         own = get_exit_settings(KnownObject(queue.slot, queue.vhost, queue.name, bytes(queue.detail), 0, queue.gone_ms))
         column = np.searchsorted(slots, queue.slot)
-        rows = np.flatnonzero(depths[:, column] >= 0)
-        removal = _Removal()
-        fall = _find_fall(depths[rows[rows < polls_until_end], column])
-        has_backlog = not own.detail.waits and own.detail.type != "stream"
-        if fall and has_backlog and not find_consumed(rows[fall[0]], rows[fall[1]])[column]:
-            history = [_select_queue(frames[row], queue.slot) for row in rows]
-            removal = _judge_fall(snapshot, history, own, _find_start(history, queue.slot, fall[0]), fall[1])
-        is_unknown = math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))
-        is_missing = is_unknown and len(rows) > 0 and frames[rows[-1]].at_ms <= at_ms + _SLACK_MS
-        if (is_missing and own.detail.state not in DOWN) or queue.gone_ms is not None:
-            count = removal.messages * removal.is_certain or (depths[rows[-1], column] if len(rows) else 0)
-            yield end, _describe_deletion(own, count, is_confirmed=queue.gone_ms is not None)
-        elif removal.messages:
-            yield end, _describe_removal(own, removal)
+        rows = np.flatnonzero(depths[:polls_until_end, column] >= 0)
+        known = depths[rows, column]
+        is_missing = len(rows) > 0 and frames[rows[-1]].at_ms <= at_ms + _SLACK_MS
+        if queue.gone_ms is not None and is_deletion_confirmed():
+            verb = "expired or was deleted" if own.can_expire else "was deleted"
+            yield end, f"The queue {verb}{f' with about {_format_count(known[-1])}' if known[-1:].any() else ''}."
+        elif queue.gone_ms or (is_missing and np.isnan(depths[-1, column])):
+            yield end, "RabbitMQ no longer reports the queue."
+        elif (fall := _find_fall(known)) and not own.detail.waits and own.detail.type != "stream":
+            first, last = rows[list(fall)]
+            is_delivered = count_outflow(first, last)[column] >= (depths[first, column] - depths[last, column]) / 2
+            if not is_delivered and not _may_be_uncounted(frames[first:], last - first, queue.slot):
+                backlog = f"The backlog of about {_format_count(known.max() - known[fall[1]])}"
+                cause = "expired or been purged" if own.ttl_s < math.inf else "been purged"
+                yield (
+                    end,
+                    (f"{backlog} is gone, but Warren didn’t see it delivered. It may have {cause}."),
+                )
 
 
 def _find_fall(depths: Floats) -> tuple[int, int] | None:
@@ -136,64 +133,17 @@ def _find_fall(depths: Floats) -> tuple[int, int] | None:
     return (first, last) if last > first else None
 
 
-def _select_queue(frame: Snapshot, slot: int) -> Snapshot:
-    table = frame.table(Kind.QUEUE)
-    row = int(np.searchsorted(table.slots, slot))
-    columns = {name: values[row : row + 1] for name, values in table.columns.items()}
-    return Snapshot(frame.at_ms, {Kind.QUEUE: Table(table.slots[row : row + 1], columns)})
-
-
-def _find_start(frames: Sequence[Snapshot], slot: int, first: int) -> int:
-    """Go back from `first` while the depth was already falling without deliveries, as when messages expire."""
-    while first:
-        before, after = (frame.table(Kind.QUEUE) for frame in frames[first - 1 : first + 1])
-        is_undelivered = before.value(slot, "delivered") == after.value(slot, "delivered")
-        if (
-            not is_undelivered
-            or before.value(slot, "consumers") != 0
-            or before.value(slot, TOTAL) <= after.value(slot, TOTAL)
-        ):
-            break
-        first -= 1
-    return first
-
-
-def _judge_fall(
-    snapshot: LatestSnapshot, frames: Sequence[Snapshot], own: ExitSettings, first: int, last: int
-) -> _Removal:
-    """Apply the rule that detects purges to one queue's polls."""
-    margin_ms = get_margin_ms(snapshot)
-    drop = next(find_drops([*frames[: first + 1], frames[last]], snapshot, margin_ms, is_restart=False), None)
-    if drop is None:
-        return _Removal()
-    tables = [frame.table(Kind.QUEUE) for frame in frames[first : last + 2]]
-    consumers = np.nan_to_num([table.value(drop.slot, "consumers") for table in tables])
-    lacks_counters = math.isnan(drop.delivered) or any(table.value(drop.slot, "uncounted") > 0 for table in tables)
-    count = DropJudge(replace(snapshot, recent=tuple(frames)), margin_ms).count_emptied(drop, own)
-    if count is not None and not (count and lacks_counters and consumers.any()):
-        return _Removal(count)
-    # Without a verdict, a recovery needs other evidence: some deliveries, a new consumer, or a gradual drain.
-    later = [frame.table(Kind.QUEUE) for frame in frames if frame.at_ms >= frames[last].at_ms + _SLACK_MS]
-    is_stalled = not drop.leaving and any(table.value(drop.slot, "delivered") == drop.delivered for table in later)
-    is_sudden = (lacks_counters or is_stalled) and last == first + 1 and consumers.max() == consumers[0]
-    has_delivered = any(table.value(drop.slot, "delivered") > np.nan_to_num(drop.delivered) for table in tables)
-    if has_delivered or (consumers.any() and not is_sudden):
-        return _Removal()
-    return _Removal(drop.depth - frames[last].table(Kind.QUEUE).value(drop.slot, TOTAL), is_certain=False)
-
-
-def _describe_deletion(own: ExitSettings, count: float, *, is_confirmed: bool) -> str:
-    verb = "expired or was deleted" if own.can_expire else "was deleted"
-    if not is_confirmed:
-        verb = "disappeared"  # Only the next refresh of the definitions can confirm a deletion.
-    return f"The queue {verb} with about {_format_count(count)}." if count >= 1 else f"The queue {verb}."
-
-
-def _describe_removal(own: ExitSettings, removal: _Removal) -> str:
-    start = f"About {_format_count(removal.messages)} left the queue"
-    if not removal.is_certain:
-        return f"{start}. Without delivery counts for that time, Warren can’t rule out a purge."
-    return f"{start} without being delivered ({'expired or purged' if own.ttl_s < math.inf else 'probably purged'})."
+def _may_be_uncounted(frames: Sequence[Snapshot], last: int, slot: int) -> bool:
+    """Return whether a drain looks like consumers' work, and their counters are missing, late or reset."""
+    consumers, delivered, uncounted = (
+        np.array([frame.table(Kind.QUEUE).value(slot, name) for frame in frames])
+        for name in ("consumers", "delivered", "uncounted")
+    )
+    is_later = np.array([frame.at_ms >= frames[last].at_ms + _SLACK_MS for frame in frames])
+    has_counts = (delivered[is_later] >= delivered[0]).any() and not (uncounted > 0).any()
+    is_gradual = last > 1 and (consumers[:last] > 0).any()
+    has_new_consumer = (consumers[: last + 2] > consumers[0]).any()
+    return not has_counts and bool(is_gradual or has_new_consumer or (delivered > np.nan_to_num(delivered[0])).any())
 
 
 def _format_count(count: float) -> str:

@@ -56,6 +56,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unit: str = ""
     # Messages were destroyed. Acknowledging another problem never covers this one.
     is_loss: bool = False
+    # Only a depth shows the loss, so the messages are called missing.
+    is_inferred: bool = False
+    # The node is running, but on the minority side of a partition.
+    is_cut_off: bool = False
     # When the last message was lost. A loss stays open for a while after that, in case it continues.
     last_loss_ms: int | None = None
     # The fault is over and can't recover, such as a deletion.
@@ -72,6 +76,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     follows_change: bool = False
     # The vhost and name of each affected queue, for a fault that isn't on a queue. Their owners are notified.
     queues: tuple[tuple[str, str], ...] = ()
+    # `queues` only identifies the owners. The fault doesn't affect those queues.
+    spares_queues: bool = False
     # The queue in `vhost` whose failing work this is a symptom of, if that is another queue.
     source_queue: str = ""
     # The member whose change caused the fault, who is notified too.

@@ -31,10 +31,11 @@ def record_lost_messages(
     for name in counts:
         by_change.setdefault(change_ids.get(("queue", name)) or change_ids.get(("vhost", vhost)), []).append(name)
     for change_id, names in by_change.items():
-        lost = f"About {format_quantity(sum(counts[name] for name in names), 'message')} lost"
+        lost = f"About {format_quantity(sum(counts[name] for name in names), 'message')}"
+        lost += " disappeared" if is_purge else " lost"
         if change_id is None:
             subject = f"Queue {names[0]}" if len(names) == 1 else f"{len(names):,} queues"
-            action, verb = ("queue.purge", "purged") if is_purge else ("queue.delete", "deleted")
+            action, verb = ("queue.purge", "emptied") if is_purge else ("queue.delete", "deleted")
             objects = tuple(("queue", name) for name in names)
             store_change(broker, DetectedChange(vhost, action, f"{subject} {verb}", objects, lost), since_ms, at_ms)
         else:

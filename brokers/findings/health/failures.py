@@ -7,9 +7,11 @@ from dataclasses import dataclass
 import numpy as np
 
 from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.loss_evidence import is_known_route
 from brokers.findings.health.outcomes import Outcomes, compute_outcomes, load_exit_history
 from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.metrics.lag.exits.readings import RATIO, STATE, select_series
+from brokers.metrics.lag.exits.routes import ExitSettings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.routes import Reason
@@ -26,20 +28,8 @@ class QueueFailure:
     outcomes: Outcomes
     # Whether nearly all attempts are failing.
     is_total: bool
-    is_temporary: bool = False
-
-    @property
-    def loss(self) -> tuple[Reason, float] | None:
-        """Why and how many messages were destroyed, if that is what the failure mostly consists of."""
-        seen = self.outcomes
-        if self.is_temporary or not seen.loses_dead_letters or self.state is FailureState.REDELIVERY_LOOP:
-            return None
-        if self.state is FailureState.EXPIRING:
-            return Reason.EXPIRED, float(np.nansum([seen.expired, seen.other]))
-        lost = float(np.nansum([seen.rejected, seen.over_delivery_limit]))
-        reason = Reason.DELIVERY_LIMIT if seen.over_delivery_limit > 0 else Reason.REJECTED
-        is_mostly_lost = lost >= seen.failed / 2 if seen.failed else not (seen.error_queues or seen.retry_queues)
-        return (reason, lost) if is_mostly_lost else None
+    # Why and how many messages were destroyed, if that is what the failure mostly consists of.
+    loss: tuple[Reason, float] | None = None
 
     @property
     def is_critical(self) -> bool:
@@ -65,6 +55,21 @@ def find_failing_queues(snapshot: LatestSnapshot) -> dict[int, QueueFailure]:
             are_total = np.any(since_last_dip & (ratios[::-1] > _NEARLY_ALL), axis=0)
             found = compute_outcomes(history, slots, of_loops=state is FailureState.REDELIVERY_LOOP)
             for slot, is_total in zip(slots, are_total.tolist(), strict=True):
-                is_temporary = history.routes.get_settings(slot).is_temporary
-                failures[slot] = QueueFailure(state, found[slot], is_total, is_temporary)
+                loss = _find_loss(state, found[slot], history.routes.get_settings(slot))
+                failures[slot] = QueueFailure(state, found[slot], is_total, loss)
     return failures
+
+
+def _find_loss(state: FailureState, seen: Outcomes, own: ExitSettings) -> tuple[Reason, float] | None:
+    if own.is_temporary or state is FailureState.REDELIVERY_LOOP:
+        return None
+    if state is FailureState.EXPIRING:
+        return (
+            (Reason.EXPIRED, float(np.nansum([seen.expired, seen.other])))
+            if is_known_route(own, Reason.EXPIRED)
+            else None
+        )
+    lost = float(np.nansum([seen.rejected, seen.over_delivery_limit]))
+    reason = Reason.DELIVERY_LIMIT if seen.over_delivery_limit > 0 else Reason.REJECTED
+    is_mostly_lost = lost >= seen.failed / 2 if seen.failed else not (seen.error_queues or seen.retry_queues)
+    return (reason, lost) if is_mostly_lost and is_known_route(own, reason) else None

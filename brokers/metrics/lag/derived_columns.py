@@ -91,7 +91,8 @@ def add_derived_columns(
     add_states = partial(_add_consumer_states, broker_id, lag, directory, facts.last)
     columns = run_part(STATES_PART, broker_id, add_states, default=lag.columns)
     compute_failures = partial(compute_failure_columns, snapshot, directory, facts.last)
-    columns |= run_part(FAILURES_PART, broker_id, compute_failures, default=None) or {}
+    failures: dict[str, Column] = run_part(FAILURES_PART, broker_id, compute_failures, default={})
+    columns |= failures
     _mark_lag_in_loops(columns)
     table = snapshot.table(Kind.QUEUE)
     queues = Table(table.slots, {**table.columns, **columns})

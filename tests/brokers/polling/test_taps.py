@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
+from brokers.findings.health.loss_evidence import bound_losses
 from brokers.metrics.lag.exits.losses import find_losses
 from brokers.metrics.lag.exits.readings import extract_reading
 from brokers.metrics.lag.exits.routes import build_exit_routes
@@ -59,4 +60,4 @@ def test_tap_excuses_only_the_discards_that_it_can_cause(counter, other_queue, i
     for step in range(12):
         totals = Table(broker.slots, {**broker.columns, counter: np.array([100.0 * step])})
         readings.append(extract_reading(Snapshot(10_000 * step, {**frame.tables, Kind.BROKER: totals})))
-    assert (counter in find_losses(readings, build_exit_routes([])).unexplained) == is_reported
+    assert (counter in find_losses(readings, build_exit_routes([]), bound_losses).unexplained) == is_reported

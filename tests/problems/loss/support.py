@@ -31,8 +31,10 @@ class ScriptedBroker:
         self._step_s = step_s
         clock.freeze(clock.now_ms)
 
-    def declare(self, name: str, ready: int = 0, **detail: object) -> dict[str, float]:
+    def declare(self, name: str, ready: int = 0, age_s: int = 7200, **detail: object) -> dict[str, float]:
         """Return the new queue's metrics."""
+        first_seen_ms = self._clock.now_ms - 1000 * age_s
+        slots.assign_object_ids(self.row, Kind.QUEUE, [slots.ObjectName(self.vhost, name)], first_seen_ms)
         metrics = dict.fromkeys((*COUNTERS, "unacked", "consumers"), 0) | {"ready": ready, "published": ready}
         self.queues[name] = SnapshotObject(self.vhost, name, metrics, QueueDetail("quorum", durable=True, **detail))
         return metrics

@@ -42,7 +42,7 @@ def test_each_loss_is_one_finding(recorded, prometheus: bool) -> None:
     play_recording(recording, prometheus=prometheus, after_poll=collect)
     expected = _REMOVED | rejected
     expected["broken.retry"] = expected.pop("feeds-broken")
-    losses = [one for one in seen.values() if one.is_loss and not one.is_follow_up]
+    losses = [one for one in seen.values() if (one.is_loss or one.code == "expiring") and not one.is_follow_up]
     if ("one-reject", "rejects_lost") not in seen:  # A single message can be within the sampling error.
         del expected["one-reject"]
     assert sorted(one.name for one in losses) == sorted(expected)

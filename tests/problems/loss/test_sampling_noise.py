@@ -8,6 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
+from brokers.findings.health.loss_evidence import bound_losses
 from brokers.metrics.lag.exits.losses import find_losses
 from brokers.metrics.lag.exits.readings import extract_reading
 from brokers.metrics.lag.exits.routes import build_exit_routes
@@ -51,5 +52,7 @@ def test_healthy_queue_is_never_blamed(name: str, discards_per_s: float) -> None
             }
             readings.append(replace(extract_reading(Snapshot(1000 * second, {Kind.QUEUE: table})), totals=totals))
             if second % 20 == 0:
-                blamed = {key: loss.totals[-1] for key, loss in find_losses(readings, routes).by_queue.items()}
+                blamed = {
+                    key: loss.totals[-1] for key, loss in find_losses(readings, routes, bound_losses).by_queue.items()
+                }
                 assert not blamed, (seed, second, blamed)

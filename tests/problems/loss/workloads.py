@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pika
-import requests
 
 from tests.apps.scorecard.recorder import POLL_S, fetch_responses
 from tests.apps.scorecard.recording import Recording, parse_responses
@@ -148,12 +147,7 @@ def _record(broker: TestBroker, folder: Path) -> Recording:
     nodes = [read_node(folder)]
     started_s = time.time()
     lines = [json.dumps({"url": broker.management, "started_s": started_s, "workloads": []})]
-    with requests.Session() as session:
-        session.auth = (broker.username, broker.password)
-        session.trust_env = False
-        while (at_s := time.time() - started_s) < _END_S:
-            lines.append(
-                json.dumps([round(at_s, 2), fetch_responses(session, nodes, [broker.username], len(lines) - 1)])
-            )
-            time.sleep(max(0, started_s + at_s + POLL_S - time.time()))
+    while (at_s := time.time() - started_s) < _END_S:
+        lines.append(json.dumps([round(at_s, 2), fetch_responses(broker, nodes, [broker.username], len(lines) - 1)]))
+        time.sleep(max(0, started_s + at_s + POLL_S - time.time()))
     return parse_responses(lines)

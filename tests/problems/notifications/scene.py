@@ -7,7 +7,7 @@ from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject
-from brokers.registry.slots import save_object_details_and_deletions
+from brokers.registry.slots import ObjectName, assign_object_ids, save_object_details_and_deletions
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.support.warren.detectors import store_findings
@@ -33,6 +33,8 @@ class Scene(Cluster):
 
     def __init__(self, clock) -> None:
         super().__init__(clock, ("pay.a", "pay.dlq.a", "ship.a"))
+        # Deleting a new queue is routine.
+        assign_object_ids(self.broker, "queue", [ObjectName("/", "pay.a")], clock.now_ms - 7_200_000)
         self.values = {}
         self.run(30)
 

@@ -21,7 +21,8 @@ pytestmark = pytest.mark.gate
 
 ENDINGS = {
     "delete": "The queue was deleted with about 500,000 messages.",
-    "purge": "About 500,000 messages left the queue without being delivered (probably purged).",
+    "purge": "The backlog of about 500,000 messages is gone, but Warren didn’t see it delivered. "
+    "It may have been purged.",
     "consume": "",
 }
 
@@ -71,19 +72,20 @@ def test_recovery_needs_evidence_without_delivery_counters(db, clock, consumers,
         queue.update(ready=depth, consumers=consumers[1])
         shop.run(1)
     endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
-    assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])
+    assert ["didn’t see it delivered" in one for one in endings.values()] == ([] if is_recovery else [True])
 
 
-def test_gradual_loss_is_counted_from_its_start(db, clock):
+@pytest.mark.parametrize("delivered", [0, math.nan])
+def test_gradual_loss_is_counted_from_its_start(db, clock, delivered):
     shop = ScriptedBroker(clock, disappearances.DETECTOR)
     queue = shop.declare("orders", 300)
-    queue.update(consumers=0)
+    queue.update(consumers=0, delivered=delivered)
     shop.run(2)
     for depth in (280, 0, 0):
         queue.update(ready=depth)
         shop.run(1)
     (ending,) = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)]).values()
-    assert ending.startswith("About 300 messages left the queue without being delivered")
+    assert ending.startswith("The backlog of about 300 messages is gone")
 
 
 @pytest.mark.parametrize(("delivered", "is_recovery"), [(0, False), (900, True)])
@@ -96,7 +98,7 @@ def test_stalled_consumer_is_no_evidence_of_recovery_with_slow_statistics(db, cl
     queue.update(ready=0, delivered=delivered)
     shop.run(2)
     endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
-    assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])
+    assert ["didn’t see it delivered" in one for one in endings.values()] == ([] if is_recovery else [True])
 
 
 def test_gets_before_a_purge_are_no_evidence_of_recovery(db, clock):
@@ -106,4 +108,4 @@ def test_gets_before_a_purge_are_no_evidence_of_recovery(db, clock):
         queue.update(ready=depth, delivered=delivered)
         shop.run(1)
     (ending,) = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)]).values()
-    assert ending.startswith("About 980 messages left the queue")
+    assert ending.startswith("The backlog of about 1,000 messages is gone")

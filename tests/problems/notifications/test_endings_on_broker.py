@@ -11,12 +11,12 @@ from tests.support.traffic.lag_run import poll_for, read_definitions, run_poll_n
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(500), pytest.mark.django_db(transaction=True)]
 
-REMOVED = "About 300 messages left the queue without being delivered"
+REMOVED = "The backlog of about 300 messages is gone, but Warren didn’t see it delivered. It may have"
 EXPECTED = {
     "deleted": "The queue was deleted with about 300 messages.",
-    "purged": f"{REMOVED} (probably purged).",
-    "purged_while_stalled": f"{REMOVED} (probably purged).",
-    "expired": f"{REMOVED} (expired or purged).",
+    "purged": f"{REMOVED} been purged.",
+    "purged_while_stalled": f"{REMOVED} been purged.",
+    "expired": f"{REMOVED} expired or been purged.",
     "consumed": "",
     "consumed_between_polls": "",
     "auto_acked_between_polls": "",
@@ -66,7 +66,7 @@ def test_only_destroyed_backlogs_have_an_ending(production_broker, production_vh
             connection.sleep(5)
             early |= {(broker.name, end.name) for broker in brokers for end in find_endings(broker.pk, ends)}
     for broker in brokers:
-        assert find_endings(broker.pk, ends)[ends[0]] == "The queue disappeared with about 300 messages."
+        assert find_endings(broker.pk, ends)[ends[0]] == "RabbitMQ no longer reports the queue."
         read_definitions(broker.pk)
         endings = find_endings(broker.pk, ends)
         assert {end.name: endings.get(end, "") for end in ends} == EXPECTED, broker.name

@@ -43,8 +43,12 @@ class Drop(msgspec.Struct, omit_defaults=True):
     back_ms: int | None = None
     # How many messages the broker's own counters can account for. None until those have caught up.
     accounted: float | None = None
+    # How many messages were missing from the queue when its counters had caught up.
+    missing: int = 0
     is_restart: bool = False
     is_reset: bool = False
+    # A node that held the queue was still up when the messages were found missing, so no restart explains the drop.
+    has_survivor: bool = False
 
 
 def get_margin_ms(snapshot: LatestSnapshot) -> int:
@@ -53,12 +57,15 @@ def get_margin_ms(snapshot: LatestSnapshot) -> int:
 
 
 def find_drops(
-    frames: Sequence[Snapshot], snapshot: LatestSnapshot, margin_ms: int, *, is_restart: bool
+    frames: Sequence[Snapshot], snapshot: LatestSnapshot, margin_ms: int, *, is_restart: bool, may_be_inflated: bool
 ) -> Iterator[Drop]:
     """Yield the drops between the last two of `frames`. Most polls have none."""
     before, after = frames[-2:]
     slots = before.table(Kind.QUEUE).slots
     depths = polls.read_queues(before, slots, TOTAL)
+    if may_be_inflated:
+        earlier = [one for one in (*snapshot.spark_frames[-5:], *frames) if one.at_ms <= before.at_ms]
+        depths = np.minimum(depths, np.fmin.reduce([polls.read_queues(one, slots, TOTAL) for one in earlier]))
     rest = polls.read_queues(after, slots, TOTAL)
     rows = np.flatnonzero((depths > 0) & ~(rest >= depths))
     if not len(rows):
@@ -150,6 +157,16 @@ class DropJudge:
             accounted = max(accounted, float((np.fmax(growth, 0) + outflow).max()))
         return accounted
 
+    def has_returned(self, drop: Drop) -> bool:
+        """Return whether missing messages have reappeared since, in the queue's depth or in its deliveries."""
+        slots = np.array([drop.slot], dtype=np.uint32)
+        frames = [one for one in self._counted if one.at_ms >= drop.noticed_ms]
+        depths = np.array([polls.read_queues(one, slots, TOTAL)[0] for one in frames])
+        if not len(depths := depths[depths >= 0]):
+            return False
+        outflow = polls.count_outflow(frames, slots)[0] - polls.count_increase(frames, slots, "published")[0]
+        return bool(depths[-1] >= 0.9 * drop.depth or depths[-1] - depths[0] + outflow > drop.missing / 4)
+
     def count_deleted(self, drop: Drop, own: ExitSettings, gone_ms: int) -> int:
         """Return how many messages a deleted queue still had, or 0 if it may have been drained."""
         hidden_ms = (drop.noticed_ms if own.detail.state == "down" else gone_ms) - drop.seen_ms
@@ -160,17 +177,17 @@ class DropJudge:
         unseen = 1 if drop.is_restart else (drop.noticed_ms - drop.seen_ms) / self._margin_ms
         return _confirm(drop, own, drop.depth, drop.depth - drop.leaving * (1 + unseen))
 
-    def count_emptied(self, drop: Drop, own: ExitSettings) -> int | None:
-        """Return how many messages left an existing queue undelivered, or None if its counters are missing or late."""
+    def count_emptied(self, drop: Drop, own: ExitSettings) -> int:
+        """Return how many messages left an existing queue undelivered, or 0 if its counters are missing or late."""
         slots = np.array([drop.slot], dtype=np.uint32)
         back_ms = drop.back_ms or drop.noticed_ms
         after = [frame for frame in self._counted if frame.at_ms >= back_ms]
         if not after or own.detail.type == "stream":
-            return None
+            return 0
         first = polls.read_queues(after[0], slots, "delivered")[0]
         is_consumed = bool(own.detail.last_clients) or first > 0 or drop.delivered > 0
         if is_consumed and (math.isnan(first + drop.delivered) or back_ms - drop.seen_ms > _BLIND_MS):
-            return None
+            return 0
         around = polls.select_covering(self._counted, drop.seen_ms, self._counted_ms)
         published = np.array([polls.read_queues(frame, slots, "published")[0] for frame in around])
         drop.is_reset = bool(first < drop.delivered or (np.diff(published[~np.isnan(published)]) < 0).any())
@@ -181,12 +198,20 @@ class DropJudge:
             one for one in self._snapshot.recent if back_ms <= one.at_ms <= self._counted_ms - self._margin_ms // 2
         ]
         if not frames:
-            return None
+            return 0
         earlier = [frame for frame in after if frame.at_ms <= frames[-1].at_ms - self._margin_ms // 2]
         inflow = polls.count_increase(earlier, slots, "published")[0]
         depths = [polls.read_queues(frame, slots, TOTAL)[0] for frame in frames]
-        missing = drop.depth + inflow - depths[-1] - outflow - drop.leaving * (1 + drop.is_restart)
-        fall = drop.depth - max(min(depths), depths[-1] - polls.count_increase(after, slots, "published")[0])
+        # The first depth can be older than its counters, by as much traffic as there was just before or after it.
+        skew = max(drop.leaving, between) + drop.leaving * drop.is_restart
+        missing = drop.depth + inflow - depths[-1] - outflow - skew
+        published_since = polls.count_increase(after, slots, "published")[0]
+        table = self._snapshot.table(Kind.QUEUE)
+        ready, unacked = (table.get_value(drop.slot, name) for name in ("ready", "unacked"))
+        fall = drop.depth - max(min(depths), max(depths[-1], ready + unacked) - published_since)
+        # A purge leaves only the unacked messages. If half are left, two nodes were reporting the same queue.
+        if not (drop.is_restart and own.detail.type == "classic") and drop.depth - fall - unacked > fall / 2:
+            return 0
         return _confirm(drop, own, fall - between, missing)
 
 

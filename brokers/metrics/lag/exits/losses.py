@@ -6,7 +6,7 @@ blamed if its shortfall exceeds any sampling error, or if the broker's count can
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -18,6 +18,9 @@ from brokers.metrics.lag.exits.shortfalls import Shortfalls, count_unacked_exits
 from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.series.metrics import DISCARDED, HAS_TAP_QUEUE
 from brokers.rabbitmq.dead_letters.routes import Reason
+
+# Given the broker's counter and statistics interval, returns the largest loss for which there is evidence.
+Bound = Callable[[Ledger, Reason, Floats | None, float], Floats]
 
 _MIN_READINGS = 5
 # The last readings are also judged alone, so that an earlier disturbance doesn't hide a loss.
@@ -47,7 +50,9 @@ class Losses:
     explained: set[str] = field(default_factory=set)
 
 
-def find_losses(readings: Sequence[Reading], routes: ExitRoutes, unreadable_vhosts: Collection[str] = ()) -> Losses:
+def find_losses(
+    readings: Sequence[Reading], routes: ExitRoutes, bound: Bound, unreadable_vhosts: Collection[str] = ()
+) -> Losses:
     """Return the confirmed losses of lasting queues, and the discards that no queue accounts for."""
     losses = Losses()
     if len(readings) < _MIN_READINGS:
@@ -62,7 +67,7 @@ def find_losses(readings: Sequence[Reading], routes: ExitRoutes, unreadable_vhos
         queues = map(routes.queues.get, slots.tolist())
         is_hidden = np.array([one is not None and one.vhost in unreadable_vhosts for one in queues], dtype=np.bool_)
         for reason, counter, members in _group_by_counter(ledger):
-            _add_losses(losses, period, ledger, reason, counter, members, is_hidden)
+            _add_losses(losses, period, ledger, reason, counter, members, is_hidden, bound)
     for counter in losses.explained:
         losses.unexplained.pop(counter, None)
     return losses
@@ -86,8 +91,8 @@ def _group_by_counter(ledger: Ledger) -> Iterator[tuple[Reason, str, Flags]]:
     for (name, queue_type), counter in DISCARDED.items():
         yield Reason(name), counter, lacks_exchange & (types == queue_type)
     # RabbitMQ counts a message as dead-lettered even if the exchange routes it nowhere.
-    if ledger.get_setting("loses_dead_letters")[~lacks_exchange].any():
-        for reason in Reason:
+    for reason in Reason:
+        if any(own.drops(reason) and not own.lacks_exchange for own in ledger.settings):
             yield reason, f"dead_lettered_{reason}", ~lacks_exchange & (types != "stream")
 
 
@@ -110,17 +115,14 @@ def _add_losses(
     counter: str,
     members: Flags,
     is_hidden: Flags,
+    bound: Bound,
 ) -> None:
     counted = _read_counter(readings, counter)
     rows = np.arange(len(ledger.times_s))
     if not (members.any() if counted is None else counted[rows[-2]] > 0):
         return
     beat_s = float(np.fmax(readings[-1].totals.get("statistics_interval", np.nan), BEAT_MS / 1000))
-    ceiling = None
-    if counted is not None:
-        reach = 3 + int(beat_s // 10)
-        ceiling = counted.take(rows + reach, mode="clip") - counted.take(rows - reach, mode="clip")
-    found = measure_shortfalls(ledger, reason, beat_s, ceiling)
+    found = measure_shortfalls(ledger, reason, beat_s, bound(ledger, reason, counted, beat_s))
     possible = members & found.is_possible
     named = possible & found.is_certain
     is_temporary = ledger.get_setting("is_temporary") > 0
@@ -152,7 +154,7 @@ def _add_losses(
             rest = np.rint(counted * (1 - explained / counted[-1]))
             losses.unexplained[counter] = Loss(reason, ledger.times_s, rest, tuple(candidates.tolist()))
     for column in np.flatnonzero(named & ~is_temporary).tolist():
-        if ledger.settings[column].loses_dead_letters:
+        if ledger.settings[column].drops(reason):
             losses.by_queue[int(ledger.slots[column]), reason] = Loss(reason, ledger.times_s, totals[:, column])
 
 

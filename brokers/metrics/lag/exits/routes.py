@@ -12,6 +12,7 @@ import msgspec
 
 from brokers.core.by_broker import BrokerCache
 from brokers.rabbitmq.dead_letters.problems import Code
+from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import QueueDetail
@@ -71,6 +72,16 @@ class ExitSettings:
             return self.detail.type is not None
         return not self.detail.dead_letters_to and any(not fault.kept for fault in faults)
 
+    @property
+    def cycle_reasons(self) -> set[Reason]:
+        """Messages that leave for these reasons are routed back to the queue, so RabbitMQ drops them."""
+        cycles = (fault for fault in self.detail.dead_letter_faults if fault.code is Code.CYCLE and not fault.kept)
+        # A rejected message survives at least its first pass.
+        return {reason for fault in cycles for reason in fault.reasons} - {Reason.REJECTED}
+
+    def drops(self, reason: Reason) -> bool:
+        return self.loses_dead_letters or reason in self.cycle_reasons
+
 
 @dataclass(frozen=True, slots=True)
 class ExitRoutes:
@@ -79,7 +90,7 @@ class ExitRoutes:
     - `targets`: the queues that receive a queue's dead letters. `sources` is the reverse.
     - `retry_queues`: the targets that return messages to the queue after a delay.
     - `republishers`: for an error queue or retry queue, the queues whose consumers may publish failed messages to it.
-    - `dead_ends`: the queues whose dead-letter exchange exists, but routes to no queue.
+    - `dead_ends`: the queues whose dead-letter exchange exists, but routes to no queue or in a cycle.
     """
 
     queues: dict[int, KnownObject]
@@ -117,7 +128,7 @@ def build_exit_routes(queues: Sequence[KnownObject]) -> ExitRoutes:
     for queue in queues:
         slots = by_vhost[queue.vhost]
         own = routes.get_settings(queue.slot)
-        if not own.lacks_exchange and own.loses_dead_letters:
+        if not own.lacks_exchange and (own.loses_dead_letters or own.cycle_reasons):
             routes.dead_ends.append(queue.slot)
         for name in own.detail.dead_letters_to:
             if (target := slots.get(name)) is None:

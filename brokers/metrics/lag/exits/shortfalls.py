@@ -35,8 +35,8 @@ class Shortfalls:
     is_certain: Flags
 
 
-def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: Floats | None) -> Shortfalls:
-    """Return the shortfalls. `ceiling` is the broker's count for this reason around each step, if it is known."""
+def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: Floats) -> Shortfalls:
+    """Return the shortfalls. `ceiling` is the largest step for which there is evidence."""
     refused = ledger.returned - ledger.redelivered
     is_blind = ledger.receives_dead_letters | ~ledger.has_inflow_count
     error = _bound_error(ledger, beat_s)
@@ -51,17 +51,16 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     if reason is Reason.EXPIRED:
         totals = np.where(is_blind, np.maximum(totals, _count_overdue_messages(ledger)), totals)
         noise = np.where(is_blind & (ledger.delivered[-1] == 0), 0, noise)
-    if ceiling is not None:
-        # A step that the broker's count can't cover had another cause, such as a purge.
-        steps = np.diff(totals, axis=0, prepend=0)
-        totals = np.cumsum(np.where(steps <= 2 * ceiling[:, None], steps, 0), axis=0)
+    # A larger step had another cause, such as a purge or a wrong depth.
+    steps = np.diff(totals, axis=0, prepend=0)
+    totals = np.cumsum(np.where(steps <= ceiling, steps, 0), axis=0)
     if reason is Reason.DELIVERY_LIMIT:
         totals *= ledger.redelivered[-1] >= totals[-1] * _count_least_laps(ledger)
     if reason in {Reason.REJECTED, Reason.DELIVERY_LIMIT}:
         is_possible, is_typical = _match_failure(ledger, reason, totals)
         is_typical &= ~is_blind | _is_steady(totals)
     else:
-        is_possible, is_typical = _match_limit(ledger, reason, totals, is_counted=ceiling is not None)
+        is_possible, is_typical = _match_limit(ledger, reason, totals)
     count = totals[-1]
     is_certain = is_typical & (count > error + noise)
     if reason is Reason.DELIVERY_LIMIT:
@@ -141,7 +140,7 @@ def _match_failure(ledger: Ledger, reason: Reason, totals: Floats) -> tuple[Flag
     return np.isfinite(limit) & is_consumed & (is_redelivering | is_uncounted), is_over_limit
 
 
-def _match_limit(ledger: Ledger, reason: Reason, totals: Floats, *, is_counted: bool) -> tuple[Flags, Flags]:
+def _match_limit(ledger: Ledger, reason: Reason, totals: Floats) -> tuple[Flags, Flags]:
     """Like `_match_failure`, for the messages that leave without a delivery."""
     most_ready = ledger.ready.max(axis=0)
     most_offered = most_ready + np.diff(ledger.published, axis=0).max(axis=0)
@@ -160,5 +159,5 @@ def _match_limit(ledger: Ledger, reason: Reason, totals: Floats, *, is_counted: 
         is_replaced = (steps * (ledger.ready[1:] < ledger.ready[:-1] - steps / 2)).sum(axis=0) < totals[-1] / 2
         drops = is_active & may_overflow & (ledger.get_setting("rejects_when_full") == 0)
         return drops, is_observed & is_replaced & np.where(has_ttl, is_full, is_flooded)
-    has_own_ttl = _is_steady(totals) & ~may_overflow & (is_counted | ((most_ready > 0) & has_deliveries))
+    has_own_ttl = _is_steady(totals) & ~may_overflow
     return is_active & (has_ttl | ~is_flooded), is_observed & ~is_full & (has_ttl | has_own_ttl)

@@ -239,10 +239,8 @@ def _build_finding(
     if routing.publishers:
         detail += f" Published by {quote_names([name for name, _ in routing.publishers])}."
     users = {user for _, user in routing.publishers} or {""}
-    queues = (
-        [*deletion.deleted, *deletion.unbound] or routing.down or routing.vanished or routing.cut_off or routing.queues
-    )
-    queues = queues or [name for user in users for name in find_queues_of_user(broker, vhost, user)]
+    affected = [*deletion.deleted, *deletion.unbound] or routing.down or routing.vanished or routing.cut_off
+    queues = affected or routing.queues or [name for user in users for name in find_queues_of_user(broker, vhost, user)]
     query = {
         "vhost": vhost,
         "source": exchange.name,
@@ -259,6 +257,7 @@ def _build_finding(
         detail=detail,
         advice=advice,
         queues=pair_with_vhost(vhost, queues),
+        spares_queues=not affected,
         links=(("Bind a queue…", bind_url),) if exchange.name and not routing.down else (),
         level=float(episode.per_minute),
         unit="unroutable messages per minute",

@@ -38,7 +38,7 @@ def is_new_broker(snapshot: LatestSnapshot, now_ms: int) -> bool:
 
 def ask_about_standing_conditions(broker: Broker, findings: Iterable[Finding], now_ms: int) -> None:
     candidates = [one for one in findings if not one.is_event and one.severity in _NOTIFYING]
-    first_poll_ms = _find_first_poll_ms(broker.pk) if candidates else None
+    first_poll_ms = find_first_poll_ms(broker.pk) if candidates else None
     if first_poll_ms is None or not 0 <= now_ms - first_poll_ms <= _WARM_UP_MS:
         return
     is_settling = now_ms - first_poll_ms <= _SETTLING_MS
@@ -61,7 +61,7 @@ def ask_about_standing_conditions(broker: Broker, findings: Iterable[Finding], n
     create_expectations([build_expectation(broker.pk, finding, Origin.QUESTION, now_ms) for finding in new])
 
 
-def _find_first_poll_ms(broker_id: int) -> int | None:
+def find_first_poll_ms(broker_id: int) -> int | None:
     """Return when Warren first read the broker, which is later than its creation if it was unreachable or paused."""
     own = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.VHOST.value)
     return min(own.values_list("first_seen_ms", flat=True), default=None)

@@ -10,6 +10,7 @@ import numpy as np
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.messages.interrupted_reads import count_rescued_messages
 from brokers.metrics.lag.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
 from brokers.metrics.lag.exits.frames import load_frames
@@ -21,6 +22,7 @@ from brokers.polling.fetching.capability_cache import decode_capabilities
 from brokers.polling.models import PollState
 from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.problems.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
+from brokers.problems.detection.detectors.disappearances.routine import skip_routine_events
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, KnownObject
 from brokers.timeline.lost_messages import record_lost_messages
@@ -32,8 +34,6 @@ _EVERY_MS = 14_000
 _MOST_EVENTS = 200
 # How long a queue that is down or hidden is waited for.
 _FOLLOW_MS = 7 * DAY_MS
-# How long after a restart the definitions are checked for missing queues, at the earliest and at the latest.
-_WIPE_CHECK_MS = (MINUTE_MS, 5 * MINUTE_MS)
 
 
 class Restart(msgspec.Struct):
@@ -70,13 +70,14 @@ def detect_disappearances(context: Context) -> Result:
         state = State(url, snapshot.at_ms, snapshot.at_ms + bool(state.url), events=state.events)
     margin_ms = get_margin_ms(snapshot)
     _follow_cluster_id(snapshot, state)
-    _follow_drops(snapshot, state, margin_ms)
-    new = list(_judge_drops(context, state, margin_ms))
-    _attribute_to_wipe(context, state, new)
-    _add_to_timeline(context, new)
-    new += _find_wipe(context, state)
+    cluster = ClusterHistory(snapshot)
+    _follow_drops(snapshot, cluster, state, margin_ms)
+    found = dict(_judge_drops(context, cluster, state, margin_ms))
+    _attribute_to_wipe(context, state, list(found.values()))
+    _add_to_timeline(context, list(found.values()))
     recent = [event for event in state.events if context.now_ms - event.found_ms < DAY_MS]
-    if not new and len(recent) == len(context.previous):
+    new = skip_routine_events(snapshot.broker_id, found, recent) + _find_wipe(context, cluster, state)
+    if not new and not found and len(recent) == len(context.previous):
         return Result(list(context.previous), state=state, every_ms=_EVERY_MS)
     state.events = merge_events(recent, new)[:_MOST_EVENTS]
     return Result([build_finding(snapshot.broker_id, event) for event in state.events], state=state, every_ms=_EVERY_MS)
@@ -93,7 +94,7 @@ def _follow_cluster_id(snapshot: LatestSnapshot, state: State) -> None:
         state.cluster_id_since_ms = snapshot.at_ms
 
 
-def _follow_drops(snapshot: LatestSnapshot, state: State, margin_ms: int) -> None:
+def _follow_drops(snapshot: LatestSnapshot, cluster: ClusterHistory, state: State, margin_ms: int) -> None:
     uptimes_s = snapshot.table(Kind.NODE).get_metric_values("uptime")
     started_ms = snapshot.at_ms - 1000 * float(np.fmin.reduce(uptimes_s, initial=np.inf))
     if state.restart is None and started_ms > state.at_ms - BEAT_MS and state.at_ms > state.url_since_ms:
@@ -103,7 +104,10 @@ def _follow_drops(snapshot: LatestSnapshot, state: State, margin_ms: int) -> Non
     for index in range(1, len(frames)):
         if frames[index].at_ms > state.at_ms:
             is_restart = started_ms > frames[index - 1].at_ms - margin_ms
-            for drop in find_drops(frames[: index + 1], snapshot, margin_ms, is_restart=is_restart):
+            is_inflated = cluster.may_be_inflated(frames[index - 1].at_ms)
+            for drop in find_drops(
+                frames[: index + 1], snapshot, margin_ms, is_restart=is_restart, may_be_inflated=is_inflated
+            ):
                 if drop.slot not in drops or drop.depth > drops[drop.slot].depth:
                     drops[drop.slot] = drop
     table = snapshot.table(Kind.QUEUE)
@@ -118,8 +122,10 @@ def _follow_drops(snapshot: LatestSnapshot, state: State, margin_ms: int) -> Non
     state.at_ms = snapshot.at_ms
 
 
-def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Event]:
-    """Yield an event for each drop that turns out to be a loss, and keep only the undecided drops."""
+def _judge_drops(
+    context: Context, cluster: ClusterHistory, state: State, margin_ms: int
+) -> Iterator[tuple[KnownObject, Event]]:
+    """Yield an event for each drop that a healthy cluster confirms, and keep only the undecided drops."""
     snapshot = context.snapshot
     judge = DropJudge(snapshot, margin_ms)
     due = [drop for drop in state.drops if judge.is_settled(drop)]
@@ -133,17 +139,22 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
     get_slots = cache(lambda: {(one.vhost, one.name): one.slot for one in snapshot.table(Kind.QUEUE).objects})
     for drop in due:
         queue = queues.get(drop.slot)
-        # A queue whose definition was never read may have been temporary.
-        if queue is None or (own := get_exit_settings(queue)).is_temporary or own.detail.type is None:
+        if queue is None or not _is_followed(queue):
             continue
-        if drop.back_ms is not None and not judge.count_emptied(drop, own):
+        own = get_exit_settings(queue)
+        needs_count = not drop.missing or judge.has_returned(drop)
+        if drop.back_ms is not None and needs_count and not judge.count_emptied(drop, own):
             continue
         if drop.accounted is None:
             targets = (get_slots().get((queue.vhost, name)) for name in own.detail.dead_letters_to)
             drop.accounted = judge.count_accounted(drop, own, [slot for slot in targets if slot is not None])
-        if drop.back_ms is not None:
-            messages = judge.count_emptied(drop, own)
-        elif queue.gone_ms is not None and snapshot.at_ms - queue.gone_ms >= margin_ms and not is_recovering:
+        is_gone = drop.back_ms is None and snapshot.at_ms - (queue.gone_ms or snapshot.at_ms) >= margin_ms
+        survivors = _list_nodes_up_since(snapshot, drop.seen_ms - margin_ms) & {own.detail.node, *own.detail.members}
+        drop.has_survivor |= bool(survivors and (is_gone or drop.back_ms))
+        drop.missing = judge.count_emptied(drop, own) if drop.back_ms and needs_count else drop.missing
+        if drop.back_ms is not None and cluster.is_healthy:
+            messages = drop.missing
+        elif queue.gone_ms and is_gone and cluster.confirms_deletions and not is_recovering:
             messages = judge.count_deleted(drop, own, queue.gone_ms)
         else:
             state.drops.append(drop)
@@ -155,12 +166,22 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
             or (drop.back_ms is not None and _were_rescued(context, queue, messages, since_ms))
         ):
             continue
-        cause = _find_cause(snapshot, drop, queue, own, margin_ms)
+        cause = _find_cause(snapshot, drop, queue, own)
         if cause is Cause.WIPED and state.has_same_database(drop.seen_ms):
             cause = Cause.RESTART
         if cause is not Cause.VHOST_DELETED or _can_list_all_vhosts(snapshot.broker_id):
             listed = [(messages, queue.vhost, queue.name)]
-            yield Event(cause, "queue", queue.vhost, queue.name, drop.seen_ms, context.now_ms, messages, listed)
+            event = Event(cause, "queue", queue.vhost, queue.name, drop.seen_ms, context.now_ms, messages, listed)
+            event.is_inferred = not is_gone
+            yield queue, event
+
+
+def _is_followed(queue: KnownObject) -> bool:
+    own = get_exit_settings(queue)
+    # A persistent MQTT session is meant to expire, but its messages belong in the timeline.
+    is_session = queue.name.startswith("mqtt-subscription-") and not own.detail.exclusive
+    # A queue whose definition was never read may have been temporary.
+    return own.detail.type is not None and (is_session or not own.is_temporary)
 
 
 def _were_rescued(context: Context, queue: KnownObject, messages: int, since_ms: int) -> bool:
@@ -171,12 +192,12 @@ def _were_rescued(context: Context, queue: KnownObject, messages: int, since_ms:
 def _add_to_timeline(context: Context, events: Sequence[Event]) -> None:
     groups: dict[tuple[str, bool], list[Event]] = {}
     for event in events:
-        groups.setdefault((event.vhost, event.cause is Cause.PURGED), []).append(event)
-    for (vhost, is_purge), group in groups.items():
+        groups.setdefault((event.vhost, event.is_inferred), []).append(event)
+    for (vhost, is_inferred), group in groups.items():
         # A queue that a restart emptied was neither purged nor deleted.
         counts = {event.name: event.messages for event in group if event.cause is not Cause.RESTART}
         since_ms = min(event.since_ms for event in group)
-        record_lost_messages(context.broker, vhost, counts, since_ms, context.now_ms, is_purge=is_purge)
+        record_lost_messages(context.broker, vhost, counts, since_ms, context.now_ms, is_purge=is_inferred)
 
 
 def _load_queues(snapshot: LatestSnapshot, slots: Sequence[int]) -> dict[int, KnownObject]:
@@ -200,25 +221,23 @@ def _list_nodes_up_since(snapshot: LatestSnapshot, since_ms: int) -> set[str]:
     return {nodes.objects[row].name for row in np.flatnonzero(started_ms <= since_ms).tolist()}
 
 
-def _is_lost_in_restart(snapshot: LatestSnapshot, drop: Drop, own: ExitSettings, margin_ms: int) -> bool:
-    """A restart explains nothing if a node that held the queue stayed up."""
-    if not drop.is_restart:
-        return False
-    # A classic queue that is back may have moved away from the node that lost its messages.
-    if own.detail.type != "quorum" and drop.back_ms is not None:
-        return True
-    return _list_nodes_up_since(snapshot, drop.seen_ms - margin_ms).isdisjoint((own.detail.node, *own.detail.members))
+def _is_lost_in_restart(snapshot: LatestSnapshot, drop: Drop, own: ExitSettings) -> bool:
+    nodes = {node.name for node in snapshot.table(Kind.NODE).objects if node.gone_ms is None}
+    has_node_left = bool(nodes) and own.detail.node not in {None, *nodes}
+    # A transient queue that is back may have moved away from the node that lost its messages.
+    may_have_moved = not own.detail.durable and drop.back_ms is not None
+    return (drop.is_restart or has_node_left) and (may_have_moved or not drop.has_survivor)
 
 
-def _find_cause(snapshot: LatestSnapshot, drop: Drop, queue: KnownObject, own: ExitSettings, margin_ms: int) -> Cause:
-    if _is_lost_in_restart(snapshot, drop, own, margin_ms):
+def _find_cause(snapshot: LatestSnapshot, drop: Drop, queue: KnownObject, own: ExitSettings) -> Cause:
+    if _is_lost_in_restart(snapshot, drop, own):
         if own.can_expire or not own.detail.durable:
             return Cause.RESTART
         if drop.back_ms is None:
             return Cause.GONE_AFTER_RESTART
         return Cause.WIPED if own.detail.type == "quorum" else Cause.RESTART
     if drop.back_ms is not None:
-        return Cause.REDECLARED if drop.is_reset else Cause.PURGED
+        return Cause.REDECLARED if drop.is_reset and not drop.is_restart else Cause.PURGED
     if not any(vhost.name == queue.vhost and vhost.gone_ms is None for vhost in snapshot.table(Kind.VHOST).objects):
         return Cause.VHOST_DELETED
     return Cause.EXPIRED if own.can_expire else Cause.DELETED
@@ -229,14 +248,11 @@ def _can_list_all_vhosts(broker_id: int) -> bool:
     return not PollState.objects.filter(broker_id=broker_id, definitions_error__contains="report its nodes").exists()
 
 
-def _find_wipe(context: Context, state: State) -> list[Event]:
+def _find_wipe(context: Context, cluster: ClusterHistory, state: State) -> list[Event]:
     """Return an event if most durable queues are gone after a restart, even if they were empty."""
     restart = state.restart
     snapshot = context.snapshot
-    if restart is None or snapshot.at_ms - restart.noticed_ms < _WIPE_CHECK_MS[0]:
-        return []
-    polled = PollState.objects.filter(broker_id=snapshot.broker_id, definitions_ms__gt=restart.noticed_ms)
-    if snapshot.at_ms - restart.noticed_ms < _WIPE_CHECK_MS[1] and not polled.exists():
+    if restart is None or snapshot.at_ms - restart.noticed_ms < MINUTE_MS or not cluster.confirms_deletions:
         return []
     state.restart = None
     if not _looks_wiped(context, state, restart.seen_ms):
@@ -267,7 +283,7 @@ def _looks_wiped(context: Context, state: State, seen_ms: int) -> bool:
     # Every node has all definitions.
     if state.has_same_database(seen_ms) or _list_nodes_up_since(snapshot, seen_ms - BEAT_MS):
         return False
-    own_changes = OwnChanges(context.broker, seen_ms - _WIPE_CHECK_MS[1])
+    own_changes = OwnChanges(context.broker, seen_ms - 5 * MINUTE_MS)
     gone = sum(
         _is_durable(queue) and not own_changes.has_emptied(queue.vhost, queue.name)
         for queue in _select_queues(snapshot.broker_id, gone_ms__gt=seen_ms)

@@ -52,6 +52,10 @@ class Event(msgspec.Struct):
     # The message count, vhost and name of the largest queues.
     queues: list[tuple[int, str, str]]
     queue_count: int = 1
+    # A queue still exists, so only its depth shows that the messages are gone.
+    is_inferred: bool = False
+    # No application was using the queues.
+    is_unused: bool = False
 
     @property
     def code(self) -> str:
@@ -77,35 +81,40 @@ def merge_events(events: Sequence[Event], new: Sequence[Event]) -> list[Event]:
             else:
                 key = (code, "queue", vhost, event.name)
             known = merged.get(key)
+            if known and event.is_unused and key[1] == "vhost":
+                # A vhost gets one such warning a day, and a warning never replaces a critical event.
+                event.since_ms = known.since_ms
             if known is None or key[1] == "queue" or abs(event.since_ms - known.since_ms) > _TOGETHER_MS:
                 merged[key] = msgspec.structs.replace(event, kind=key[1], vhost=key[2], name=key[3])
                 continue
             known.cause = max(known.cause, event.cause, key=list(Cause).index)
+            known.is_inferred |= event.is_inferred
+            known.is_unused &= event.is_unused
             known.messages += event.messages
             known.queue_count += event.queue_count
             known.queues = sorted([*known.queues, *event.queues], reverse=True)[:_LISTED_QUEUES]
     return sorted(merged.values(), key=lambda event: -event.found_ms)
 
 
-_REPUBLISH = "RabbitMQ can’t restore the messages, so publish them again from their source."
-_RESTORE = f"Restore the missing definitions from a backup. {_REPUBLISH}"
+_REPUBLISH = "RabbitMQ can’t restore the messages, so publish those that you need again."
+_RESTORE = "If this wasn’t intended, restore the missing definitions from a backup."
 # The title, what happened, and the advice.
 _TEXTS = {
     Cause.PURGED: (
-        "{Queue} purged",
-        "The {queue_was} emptied outside Warren without deliveries: purged, or deleted and declared again.",
-        f"Check who has read permission, which allows a purge. {_REPUBLISH}",
+        "{Queue} emptied",
+        "No counter shows that they were delivered, so the {queue_was} probably purged outside Warren.",
+        "Check whether someone purged the queue. Any user with read permission can.",
     ),
     Cause.DELETED: ("{Queue} deleted with messages", "The {queue_was} deleted outside Warren.", _RESTORE),
     Cause.EXPIRED: (
         "{Queue} deleted with messages",
         "The {queue_was} deleted outside Warren, or expired after being unused (x-expires).",
-        f"Remove the expiry from queues that must outlast their consumers. {_REPUBLISH}",
+        "Remove the expiry from queues that must outlast their consumers.",
     ),
     Cause.REDECLARED: (
-        "{Queue} deleted with messages",
-        "The {queue_was} deleted outside Warren and declared again.",
-        f"Check whether an application deletes queues when it starts. {_REPUBLISH}",
+        "{Queue} emptied",
+        "The counters were reset, so the {queue_was} probably deleted outside Warren and declared again.",
+        "Check whether an application deletes queues when it starts.",
     ),
     Cause.GONE_AFTER_RESTART: (
         "{Queue} disappeared with messages",
@@ -114,14 +123,14 @@ _TEXTS = {
     ),
     Cause.VHOST_DELETED: ("Vhost deleted with messages", "The vhost was deleted outside Warren.", _RESTORE),
     Cause.RESTART: (
-        "Messages lost in a restart",
+        "Messages missing after a restart",
         "The messages were gone after a node restarted.",
-        f"Use durable queues with persistent messages, and keep the node’s data on a persistent disk. {_REPUBLISH}",
+        "Use durable queues with persistent messages, and keep the node’s data on a persistent disk.",
     ),
     Cause.WIPED: (
         "Broker lost its data",
         "Durable queues were gone or empty after a node restarted.",
-        f"Check the node’s name and data directory: the old data may still be on its disk. {_RESTORE}",
+        "Check the node’s name and data directory: the old data may still be on its disk.",
     ),
 }
 
@@ -129,7 +138,9 @@ _TEXTS = {
 def build_finding(broker_id: int, event: Event) -> Finding:
     title, happened, advice = _TEXTS[event.cause]
     is_single = event.queue_count == 1
-    lost = f"About {format_quantity(event.messages, 'message')} {'was' if event.messages == 1 else 'were'} lost"
+    is_inferred = event.is_inferred or event.cause in {Cause.PURGED, Cause.REDECLARED}
+    lost = f"About {format_quantity(event.messages, 'message')} "
+    lost += "disappeared" if is_inferred else f"{'was' if event.messages == 1 else 'were'} lost"
     if len({vhost for _, vhost, _ in event.queues}) > 1:
         # The owners of each queue read this text, and may not see the other vhosts.
         lost += f" from {format_quantity(event.queue_count, 'queue')}"
@@ -142,15 +153,16 @@ def build_finding(broker_id: int, event: Event) -> Finding:
         kind=event.kind,
         vhost=event.vhost,
         name=event.name,
-        severity=Severity.CRITICAL,
+        severity=Severity.WARNING if event.is_unused else Severity.CRITICAL,
         title=title.format(Queue="Queue" if is_single else "Queues"),
         detail=f"{lost}. {happened}" if event.messages else f"{happened} No backlog is known to be lost.",
-        advice=advice,
+        advice=advice if is_inferred or not event.messages else f"{advice} {_REPUBLISH}",
         links=() if event.cause is Cause.PURGED else _link_to_backup(broker_id, event),
         since_ms=event.since_ms,
         messages=event.messages or None,
         level=float(event.messages),
         unit="messages lost",
+        is_inferred=is_inferred,
         is_loss=True,
         is_event=True,
         queues=() if event.kind == "queue" else tuple((vhost, name) for _, vhost, name in event.queues),

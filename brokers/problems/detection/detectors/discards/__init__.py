@@ -5,19 +5,23 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 from django.db.models import Q
 
 from brokers.core.clock import DAY_MS
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.details import decode_object_detail
+from brokers.findings.health.loss_evidence import ClusterHistory, bound_losses
 from brokers.findings.health.outcomes import ExitHistory, load_exit_history
 from brokers.findings.health.steps import Step
+from brokers.findings.health.text.work import get_queue_work
 from brokers.jobs.periodic.parts import has_part_failed
 from brokers.metrics.lag.derived_columns import FAILURES_PART
 from brokers.metrics.lag.exits.losses import Losses, find_losses
 from brokers.metrics.lag.exits.routes import get_exit_settings
+from brokers.metrics.lag.pauses import GRACE_S
+from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -26,6 +30,7 @@ from brokers.problems.detection.detectors.discards import text
 from brokers.problems.detection.detectors.discards.episodes import BROKER, Episode, State
 from brokers.problems.detection.detectors.discards.follow_ups import list_follow_ups
 from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
 from brokers.timeline.models import AffectedObject
@@ -37,6 +42,8 @@ _ATTRIBUTION_S = 90
 _FULL_MS = 15_000
 # A failure state begins about this long after the first failure.
 _FAILING_MS = 60_000
+# Expiry is usual if it began this soon after Warren first saw the queue.
+_FROM_THE_START_MS = 120_000
 _MOST_ENDED_EPISODES = 500
 _MOVED = "The loss is now reported on its queue."
 
@@ -44,6 +51,7 @@ _MOVED = "The loss is now reported on its queue."
 class _Episodes:
     def __init__(self, state: State, snapshot: LatestSnapshot) -> None:
         self._table = snapshot.table(Kind.QUEUE)
+        self.cluster = ClusterHistory(snapshot)
         self.by_key = {(one.slot, one.reason): one for one in state.episodes}
 
     def find_queue(self, slot: int) -> KnownObject | None:
@@ -69,7 +77,8 @@ def detect_discards(context: Context) -> Result:
     if counted_ms - state.at_ms >= _JUDGE_EVERY_MS:
         state.at_ms = counted_ms
         history = load_exit_history(snapshot)
-        losses = find_losses(history.readings, history.routes, _list_unreadable_vhosts(snapshot))
+        bound = partial(bound_losses, failovers=episodes.cluster.failovers)
+        losses = find_losses(history.readings, history.routes, bound, _list_unreadable_vhosts(snapshot))
         _count_queue_losses(snapshot, history, losses, episodes)
         _count_unexplained_losses(state, losses, episodes)
     result, stopped = _report(snapshot, episodes, _count_heavy_losses(context, episodes))
@@ -104,6 +113,8 @@ def _count_heavy_losses(context: Context, episodes: _Episodes) -> set[tuple[int,
         episode = episodes.get(slot, next((one for one in alike if episodes.is_any_open([slot], one)), reason))
         span_s = failure.outcomes.span_s
         is_new = not episode.is_open
+        if is_new and at_ms < episodes.cluster.settled_ms:
+            continue
         # A failure state outlasts the failures, so its count is used only if there is no other.
         if count > 0 and (is_new or at_ms - episode.last_ms > 1000 * span_s + _FAILING_MS):
             episode.add_rate(count / span_s, at_ms - round(1000 * span_s), at_ms)
@@ -171,6 +182,7 @@ def _report(
     for key, episode in episodes.by_key.items():
         if not episode.is_open:
             continue
+        episode.is_routine = episode.is_routine and _is_routine_expiry(snapshot, episodes, episode)
         if key not in ongoing and (ending := _find_ending(snapshot, episodes, episode)):
             episode.is_open = False
             if ending != _MOVED:
@@ -179,16 +191,43 @@ def _report(
             result.endings[identity] = f"{ending} {text.describe_total(episode)}."
         elif episode.slot == BROKER:
             candidates = list(filter(None, map(episodes.find_queue, episode.candidates)))
-            result.findings.append(text.build_broker_finding(snapshot.broker_id, episode, candidates))
+            finding = text.build_broker_finding(snapshot.broker_id, episode, candidates)
+            result.findings.append(text.lower_if_routine(finding, episode))
         elif queue := episodes.find_queue(episode.slot):
-            result.findings.append(text.build_queue_finding(snapshot, episode, queue))
+            result.findings.append(text.lower_if_routine(text.build_queue_finding(snapshot, episode, queue), episode))
     return result, stopped
+
+
+def _is_routine_expiry(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> bool:
+    """Return whether messages expire only briefly, always have, or have no consumer that should get them."""
+    queue = episodes.find_queue(episode.slot)
+    if queue is None:
+        candidates = map(get_exit_settings, filter(None, map(episodes.find_queue, episode.candidates)))
+        has_dead_letters = any(own.detail.is_dead_letter_queue and own.ttl_s < math.inf for own in candidates)
+        return episode.is_brief and not has_dead_letters
+    own = get_exit_settings(queue)
+    if own.exchange is not None or own.detail.all_source_queues.count or own.detail.is_dead_letter_queue:
+        return False
+    work = get_queue_work(snapshot, queue.slot)
+    table = snapshot.table(Kind.QUEUE)
+    is_away = table.get_value(queue.slot, "consumers") == 0
+    if is_away and (work.pattern is WorkPattern.INTERMITTENT or not (own.detail.last_clients or work.worked_ms)):
+        return True
+    is_stalled = table.get_value(queue.slot, "consumer_state") == ConsumerState.STALLED
+    is_overdue = snapshot.at_ms - (work.worked_ms or 0) > 1000 * GRACE_S
+    is_outage = is_overdue and (is_stalled or (is_away and work.pattern is not WorkPattern.BATCH))
+    is_usual = not episode.is_heavy and episode.since_ms - queue.first_seen_ms < _FROM_THE_START_MS
+    return not is_outage and (episode.is_brief or is_usual)
 
 
 def _find_ending(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> str:
     """Return what ended an episode, or "" if it continues."""
     # A loss is confirmed some readings after it happened.
-    quiet_ms = snapshot.at_ms - episode.last_ms - (0 if episode.is_heavy else 6 * snapshot.cadence_ms)
+    quiet_ms = (
+        snapshot.at_ms
+        - max(episode.last_ms, episodes.cluster.settled_ms)
+        - (0 if episode.is_heavy else 6 * snapshot.cadence_ms)
+    )
     if episode.slot == BROKER:
         if episodes.is_any_open(episode.candidates, episode.reason):
             return _MOVED
@@ -203,7 +242,7 @@ def _find_ending(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode
         return "The loss has stopped, but the queue is still full." if is_over else ""
     elif (
         get_exit_settings(queue).detail.dead_letters_to
-        and episode.reason is not Reason.MAXLEN
+        and episode.reason not in {Reason.MAXLEN, *get_exit_settings(queue).cycle_reasons}
         and quiet_ms > _FAILING_MS
     ):
         return "The queue now has a dead-letter route."

@@ -37,6 +37,14 @@ class Episode(msgspec.Struct, omit_defaults=True):
     # The queue was constantly full, or a large share of its messages was lost.
     is_heavy: bool = False
     candidates: tuple[int, ...] = ()
+    # The messages expired, and so far nothing shows that this wasn't intended.
+    is_routine: bool = False
+    # Since when messages have been lost without a pause.
+    unbroken_ms: int = 0
+
+    @property
+    def is_brief(self) -> bool:
+        return not self.is_heavy and self.last_ms - self.unbroken_ms < MINUTE_MS
 
     @property
     def hold_ms(self) -> int:
@@ -69,12 +77,15 @@ class Episode(msgspec.Struct, omit_defaults=True):
 
     def _add(self, start_ms: int, end_ms: int, messages: float) -> None:
         gap_ms = start_ms - self.last_ms if self.last_ms else 0
+        if not self.is_open or gap_ms > _STEADY_GAP_MS:
+            self.unbroken_ms = end_ms
         if not self.is_open:
             self.is_open = True
             self.since_ms = start_ms
             self.messages = 0
             self.sightings = 0
             self.is_heavy = False
+            self.is_routine = self.reason is Reason.EXPIRED
         # Each sighting shortens the remembered pause, so that an old pause doesn't prolong a later, steady loss.
         self.longest_gap_ms = max(gap_ms, round(0.9 * self.longest_gap_ms))
         self.last_ms = end_ms

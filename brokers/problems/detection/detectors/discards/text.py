@@ -83,7 +83,7 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
     own = get_exit_settings(queue)
     reason = episode.reason
     is_refusing = reason is Reason.MAXLEN and own.rejects_when_full
-    is_broken = own.exchange is not None and own.loses_dead_letters and not is_refusing
+    is_broken = own.exchange is not None and own.drops(reason) and not is_refusing
     is_critical = is_broken or episode.is_heavy or reason is not Reason.EXPIRED
     is_stalled = snapshot.table(Kind.QUEUE).get_value(queue.slot, "consumer_state") == ConsumerState.STALLED
     waited_s = own.ttl_s if reason is Reason.EXPIRED and own.ttl_s <= _SHORT_TTL_S else 0
@@ -95,7 +95,7 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
         slot=queue.slot,
         severity=Severity.CRITICAL if is_critical else Severity.WARNING,
         title=_TITLES[reason],
-        detail=_describe_loss(snapshot, episode, queue, "" if is_refusing else _describe_route(own)),
+        detail=_describe_loss(snapshot, episode, queue, "" if is_refusing else _describe_route(own, reason)),
         advice=_advise(own, reason, is_broken=is_broken, is_stalled=is_stalled),
         links=_build_links(snapshot.broker_id, queue, own, reason, is_broken=is_broken),
         since_ms=episode.since_ms - round(1000 * waited_s),
@@ -107,6 +107,19 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
         may_be_intended=reason is not Reason.DELIVERY_LIMIT and not is_broken,
         first_evidence_ms=episode.since_ms + _START_ERROR_MS if reason is Reason.REJECTED else None,
         weight=60 + int(math.log10(1 + episode.per_minute / 60)),
+    )
+
+
+def lower_if_routine(finding: Finding, episode: Episode) -> Finding:
+    if not episode.is_routine:
+        return finding
+    return replace(
+        finding,
+        severity=Severity.NOTICE,
+        title="Messages expire unprocessed",
+        detail=f"About {format_quantity(_count(episode), 'message')} expired, with no dead-letter exchange.",
+        advice="If these messages matter, raise the TTL or add a dead-letter exchange.",
+        is_loss=False,
     )
 
 
@@ -162,7 +175,9 @@ def _describe_loss(snapshot: LatestSnapshot, episode: Episode, queue: KnownObjec
     return " ".join(filter(None, parts))
 
 
-def _describe_route(own: ExitSettings) -> str:
+def _describe_route(own: ExitSettings, reason: Reason) -> str:
+    if reason in own.cycle_reasons:
+        return "The dead-letter route leads back to this queue, and RabbitMQ drops messages in such a cycle."
     if own.exchange is None:
         return "The queue has no dead-letter exchange."
     if not own.loses_dead_letters:
@@ -172,6 +187,8 @@ def _describe_route(own: ExitSettings) -> str:
 
 
 def _advise(own: ExitSettings, reason: Reason, *, is_broken: bool, is_stalled: bool) -> str:
+    if reason in own.cycle_reasons:
+        return "Check the consumers. Then remove the queue’s TTL or limit, or dead-letter to a queue outside the cycle."
     if is_broken and own.lacks_exchange:
         return "Declare the dead-letter exchange, and bind a queue to it."
     if is_broken:
@@ -193,7 +210,7 @@ def _build_links(
 
     if is_broken and own.exchange and own.lacks_exchange:
         return (("Declare the exchange…", build_url("operation", "exchange.declare", name=own.exchange, type="topic")),)
-    if is_broken and own.exchange:
+    if is_broken and own.exchange and own.loses_dead_letters:
         key = own.detail.dead_letter_faults[0].key
         return (("Bind a queue…", build_url("operation", "binding.add", source=own.exchange, routing_key=key)),)
     if own.exchange is None and reason not in _BY_LIMITS:
