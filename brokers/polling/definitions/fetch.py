@@ -226,6 +226,7 @@ def _fetch_client_details(declared: BrokerDefinitions, asking: _DefinitionsFetch
     listed = summarize_publishers(channels, 0)
     # Without the channel list, the broker has too many connections to list, too.
     needed = {consumer.channel.connection_name for consumer in consumers or ()} if channels is not None else set()
+    needed |= {channel.connection for channel in listed.behind}
     if listed.waiting or listed.without_confirms or needed - {None, ""} - declared.connections.keys():
         declared.connections = (
             asking.fetch_or_record_error("its connections", partial(fetch_clients_by_connection, asking.api)) or {}

@@ -17,6 +17,7 @@ from brokers.registry.slots import ObjectName
 
 # Maximum number of channels kept in each list (with and without confirms).
 KEPT = 20
+_KEPT_BEHIND = 200
 
 
 def sum_prefetch_by_queue(consumers: Iterable[Consumer]) -> dict[ObjectName, tuple[int | None, int]]:
@@ -54,6 +55,12 @@ class Publisher(msgspec.Struct, frozen=True, omit_defaults=True):
     rate: float | None = None
     # The client-provided connection name.
     client: str = ""
+    confirmed: int = 0
+
+    @property
+    def missing(self) -> int:
+        """The publishes that were nacked, or are still waiting for their confirm."""
+        return (self.published or 0) - self.confirmed
 
 
 class Publishers(msgspec.Struct, frozen=True):
@@ -73,6 +80,8 @@ class Publishers(msgspec.Struct, frozen=True):
     # Total number of channels that publish without confirms, including those not listed.
     without_confirms_count: int | None = None
     why: str = ""
+    # The confirming channels that have fewer confirms than publishes.
+    behind: tuple[Publisher, ...] = ()
 
 
 def summarize_publishers(
@@ -92,12 +101,14 @@ def summarize_publishers(
         for channel in listed
         if channel.confirm is False and not channel.transactional and channel.stats.publish
     ]
+    behind = [named(one) for one in listed if one.confirm and (one.stats.publish or 0) > (one.stats.confirm or 0)]
     return Publishers(
         at_ms=at_ms,
         channels=len(listed),
         waiting=tuple(map(named, heapq.nlargest(KEPT, waiting, key=lambda channel: channel.messages_unconfirmed or 0))),
         without_confirms=tuple(map(named, heapq.nlargest(KEPT, bare, key=_get_activity_sort_key))),
         without_confirms_count=len(bare),
+        behind=tuple(heapq.nlargest(_KEPT_BEHIND, behind, key=lambda one: one.missing)),
     )
 
 
@@ -122,6 +133,7 @@ def _build_publisher(channel: ChannelInfo, clients: Mapping[str, str]) -> Publis
         unconfirmed=channel.messages_unconfirmed,
         prefetch=channel.prefetch_count or None,
         published=channel.stats.publish,
+        confirmed=channel.stats.confirm or 0,
         rate=_get_publish_rate(channel),
         client=clients.get(channel.connection, ""),
     )

@@ -60,7 +60,7 @@ def compute_counter_increase(now: float, base: float | None, *, shared: bool = F
     """Return how much a counter increased from `base` to `now`.
 
     If the counter decreased, it is assumed to have been reset, and the result is `now`. However, a counter that is
-    summed over nodes (`shared=True`) also decreases when a node leaves, so in that case the result is 0.
+    summed over nodes (`shared=True`) also decreases when a node leaves, so in that case the result is NaN.
 
     The result is NaN if `now` is unknown, and 0 if `base` is unknown.
     """
@@ -68,7 +68,7 @@ def compute_counter_increase(now: float, base: float | None, *, shared: bool = F
         return math.nan
     if base is None or math.isnan(base):
         return 0.0
-    return now - base if now >= base else 0.0 if shared else now
+    return now - base if now >= base else math.nan if shared else now
 
 
 def compute_counter_running_total(

@@ -6,6 +6,7 @@ import math
 from collections.abc import Mapping
 
 import numpy as np
+import pytest
 
 from brokers.metrics.series.metrics import METRICS, Kind
 from brokers.metrics.series.rates import compute_rates
@@ -290,7 +291,7 @@ def test_snapshot_is_built_from_management_api_alone() -> None:
     assert second.table(Kind.BROKER).value(0, "published") == 174
 
 
-def test_totals_stay_constant_when_the_management_api_counter_drops() -> None:
+def test_totals_have_a_gap_when_the_management_api_counter_drops() -> None:
     labels = make_label_cache([("/", "q0")])
 
     def make_scrape(at_ms: int, published: float) -> Scrape:
@@ -298,10 +299,10 @@ def test_totals_stay_constant_when_the_management_api_counter_drops() -> None:
         return Scrape(at_ms, RUNNING, None, vhosts=vhosts, overview={"published": published})
 
     built = build_test_snapshot(make_scrape(1000, 100e6), labels, reading=MANAGEMENT)
-    for at_ms, published, total in ((6000, 60e6, 100e6), (11_000, 60e6 + 5, 100e6 + 5)):
+    for at_ms, published, total in ((6000, 60e6, math.nan), (11_000, 60e6, 0), (16_000, 60e6 + 5, 5)):
         built = build_test_snapshot(make_scrape(at_ms, published), labels, make_next_base(built), MANAGEMENT)
-        assert built.frame.table(Kind.VHOST).value(0, "published") == total
-        assert built.frame.table(Kind.BROKER).value(0, "published") == total
+        for kind in (Kind.VHOST, Kind.BROKER):
+            assert built.frame.table(kind).value(0, "published") == pytest.approx(total, nan_ok=True)
 
 
 def test_unfetched_consumer_counts_are_not_stored() -> None:
