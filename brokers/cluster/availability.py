@@ -42,6 +42,12 @@ def find_stopping_queues(
     return [queue for queue in queues if node in queue.replicas.members and stops(queue.replicas)]
 
 
+def needs_any_of(detail: bytes, nodes: Collection[str]) -> bool:
+    """Return whether a stored queue stops without these nodes, even if all its other replicas are online."""
+    replicas = _decode_replicas(detail)
+    return bool(replicas.members) and len(replicas.members.difference(nodes)) < replicas.needed
+
+
 def has_majority(running: int, nodes: int) -> bool:
     return 2 * running > nodes
 

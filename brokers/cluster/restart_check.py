@@ -53,6 +53,8 @@ def judge_restarts(
     nodes: Sequence[Node], listed: Sequence[Queue], hidden_vhost: str | None = None, *, allow_unreplicated: bool = False
 ) -> list[RestartCheck]:
     queues = sorted(HostedQueue(one.vhost, one.name, read_replicas(one)) for one in listed if not _is_temporary(one))
+    # A replicated queue that would stop is the surprise.
+    queues.sort(key=lambda queue: (-len(queue.replicas.members), queue.replicas.type == "classic"))
     down = {node.name for node in nodes if not node.running}
     drained = {node.name for node in nodes if node.being_drained}
     checks = []
@@ -62,7 +64,7 @@ def judge_restarts(
         if node.name in down:
             verdict, reason = RestartVerdict.DOWN, "The node is stopped, or the other nodes can’t reach it."
         elif harm := _describe_harm(len(nodes), len(down), blocking):
-            verdict, reason = RestartVerdict.UNSAFE, harm
+            verdict, reason = RestartVerdict.UNSAFE, harm + _describe_offline(blocking, (down | drained) - {node.name})
         elif doubt := _describe_doubt(node, nodes, queues, hidden_vhost):
             verdict, reason = RestartVerdict.UNKNOWN, doubt
         else:
@@ -89,8 +91,13 @@ def _describe_harm(nodes: int, down: int, stopping: Sequence[HostedQueue]) -> st
     if not has_majority(remaining, nodes):
         parts.append(f"The cluster would have no quorum, with {remaining} of {nodes} nodes running.")
     if stopping:
-        parts.append(f"{format_quantity(len(stopping), 'queue')} would be unavailable.")
+        parts.append(f"{format_quantity(len(stopping), 'queue')} would stop.")
     return " ".join(parts)
+
+
+def _describe_offline(queues: Sequence[HostedQueue], away: set[str]) -> str:
+    nodes = {name for queue in queues for name in queue.replicas.members - (queue.replicas.online - away)}
+    return f" Wait for the replicas on {', '.join(sorted(nodes))}." if nodes else ""
 
 
 def _describe_safety(

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 
 import pika
 import pytest
@@ -10,6 +12,7 @@ from msgspec.structs import replace
 
 from brokers.cluster.restart_check import judge_restarts
 from brokers.findings.current import get_current_findings
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.management.structs import Node, Queue
 from dashboard.accounts.models import Role
 from tests.integrations.cli.test_remote import warren
@@ -70,12 +73,17 @@ def test_allowing_unreplicated_queues_still_protects_a_quorum():
 
 @pytest.mark.gate
 def test_page_and_api_need_the_whole_broker(db, broker):
-    pk = register_test_broker(broker).pk
-    viewer, tenant = make_user("viewer", Role.VIEWER), make_user("tenant", (Role.VIEWER, None, "shop"))
+    row = register_test_broker(broker)
+    pk = row.pk
+    viewer, tenant = make_user("viewer", Role.VIEWER), make_user("tenant", (Role.VIEWER, row, "shop"))
     [node] = make_api_client(viewer).get(f"/brokers/{pk}/restart-check").json()["nodes"]
     assert node["verdict"] == "unsafe"
     card = f"/brokers/{pk}/cluster/restart-check"
     assert "This is the only node" in signed_in(viewer).get(card, {"name": node["name"]}).text
+    refresh = html.unescape(re.search(r'hx-get="([^"]+)"', signed_in(viewer).get(card).text)[1])
+    assert signed_in(viewer).get(refresh).status_code == 204
+    BrokerEvent.objects.create(broker=row, at_ms=1, kind="node_down")
+    assert signed_in(viewer).get(refresh).status_code == 200
     assert make_api_client(tenant).get(f"/brokers/{pk}/restart-check").status_code == 403
     assert signed_in(tenant).get(card).status_code == 403
 

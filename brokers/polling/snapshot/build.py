@@ -179,7 +179,8 @@ def _build_node_table(
             row |= {
                 name: sum_metric_family(families, family) for name, family in NODE_GAUGES.items() if family in families
             }
-            row["running"] = 1.0
+            # A node that is cut off from its cluster still serves its metrics.
+            row["running"] = float(node.running is not False)
             row["leaders"] = float(leaders.get(node.name, 0))
             counts = {
                 counter: sum(sum_metric_family(families, family) for family in names)

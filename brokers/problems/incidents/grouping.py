@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 
 import numpy as np
@@ -13,6 +13,7 @@ from brokers.alerts.causes import SLACK_MS, Cause, get_topic, iter_possible_caus
 from brokers.alerts.models import Rule
 from brokers.core.text import formats
 from brokers.findings.faults import BACKLOG, ProblemIdentity
+from brokers.findings.finding import OUTAGE_DELAY_MS
 from brokers.findings.health.details import decode_object_detail, get_queue_traits
 from brokers.findings.health.problem import Code
 from brokers.findings.models import Occurrence, Source
@@ -82,7 +83,9 @@ def _group_by_outage(problems: Sequence[Problem], dependencies: Dependencies, no
     for problem in sorted((one for one in problems if not one.fault.vhost), key=lambda one: one.fault):
         if topic := get_topic(problem.fault, problem.failed_health_check, _get_rule(problem)):
             outages[topic].append(problem)
-            first = leaders.setdefault((topic, problem.fault.code), problem)
+            # Nodes that fail together are one outage.
+            shared = _find_first_failure(problem, leaders, now_ms) if problem.fault.code == Code.NODE_DOWN else ""
+            first = leaders.setdefault((shared or topic, problem.fault.code), problem)
             if first is not problem:
                 _join_incident(first, problem)  # the same alarm on another node
         else:
@@ -102,6 +105,12 @@ def _group_by_outage(problems: Sequence[Problem], dependencies: Dependencies, no
         )
         if found := next(explaining, None):
             _join_incident(found, problem)
+
+
+def _find_first_failure(problem: Problem, leaders: Mapping[tuple[str, str], Problem], now_ms: int) -> str:
+    """Return the topic of another node that went down at about the same time, or ""."""
+    starts = ((topic, one.since_ms or now_ms) for (topic, code), one in leaders.items() if code == Code.NODE_DOWN)
+    return next((topic for topic, ms in starts if abs(ms - (problem.since_ms or now_ms)) < OUTAGE_DELAY_MS), "")
 
 
 def _join_incident(outage: Problem, problem: Problem) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse, JsonResponse
@@ -14,6 +15,7 @@ from django.views.decorators.http import require_safe
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_list_url
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
@@ -83,12 +85,18 @@ def restart_check_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the card with the verdict of each node, or of the named one."""
     context = _build_base_context(request, broker_id)
     name = request.GET.get("name")
+    # A verdict is out of date as soon as a poll finds that a node has changed.
+    events = BrokerEvent.objects.filter(broker_id=broker_id).order_by("-at_ms")
+    seen = str(events.values_list("at_ms", flat=True).first() or 0)
+    if request.GET.get("seen") == seen and str(clock.now_ms()) < request.GET.get("until", ""):
+        return HttpResponse(status=HTTPStatus.NO_CONTENT)
 
     def fetch() -> object:
         started_s = clock.monotonic()
         checks = [check for check in fetch_restart_checks(context["broker"]) if name in {None, check.node}]
         # An open page keeps the broker busy for at most 1% of the time.
-        return {"checks": checks, "refresh_s": round(max(15, 100 * (clock.monotonic() - started_s)))}
+        rest_s = max(15, 100 * (clock.monotonic() - started_s))
+        return {"checks": checks, "seen": seen, "until": str(clock.now_ms() + round(1000 * rest_s))}
 
     template = "cluster/restart_check.html"
     return _fetch_data_and_render_page(request, template, context, fetch, error_template=template)

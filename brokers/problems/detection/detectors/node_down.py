@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from msgspec import Struct
 from msgspec.structs import replace
 
 from brokers.cluster.availability import find_stopping_queues, has_majority, locate_lasting_queues
@@ -13,6 +16,8 @@ from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
+from brokers.polling.snapshot.events import EventKind
 from brokers.problems.detection.analyzed import (
     find_event_start,
     require_analysis,
@@ -32,15 +37,55 @@ _MAINTENANCE = replace(
     _DOWN,
     severity=Severity.NOTICE,
     title="Node in maintenance",
-    advice=f"Start the node within {MAINTENANCE_MINUTES} minutes of its drain, or silence it for longer work.",
+    advice=f"Start the node within {MAINTENANCE_MINUTES} minutes of its drain. For longer work, add a silence.",
 )
+_CUT_OFF = replace(
+    _DOWN,
+    title="Node cut off",
+    is_cut_off=True,
+    detail="Network partition: the node is running, but the majority of the cluster can’t reach it. "
+    "Its clients can’t use quorum queues or streams.",
+    advice="Restore the network between the nodes. Until then, remove this node from the load balancer.",
+)
+# A node that is stopping or starting can give one contradictory poll.
+_CONTRADICTIONS = 2
+_FORGET_MS = 300_000
+
+
+class _State(Struct):
+    """RabbitMQ 4.3 lists no partitions. Each side only reports the other as down."""
+
+    # Since when some node has been down.
+    since_ms: int = 0
+    # When the nodes that are reported as down last served their metrics.
+    alive_ms: list[int] = []
+
+
+def _find_cut_off_nodes(context: Context, state: _State, nodes: Sequence[NodeHealth]) -> set[str]:
+    """Return the minority, if stopped nodes still serve metrics or a load balancer reaches both sides."""
+    down = [node for node in nodes if node.running == 0]
+    state.since_ms = state.since_ms or context.now_ms
+    if all(node.uptime > 0 for node in down):
+        state.alive_ms = [*state.alive_ms, context.now_ms][-_CONTRADICTIONS:]
+    start_ms = max(state.since_ms, context.now_ms - _FORGET_MS)
+    events = BrokerEvent.objects.filter(broker=context.broker, at_ms__gte=start_ms).values_list("at_ms", flat=True)
+    # When the other side responds, some nodes go down just as others return without a restart.
+    switches = set(events.filter(kind=EventKind.NODE_UP)) & set(events.filter(kind=EventKind.NODE_DOWN))
+    contradictions = len(switches) + sum(at_ms >= start_ms for at_ms in state.alive_ms)
+    if contradictions < _CONTRADICTIONS or any(node.partitions or node.drained_ms for node in nodes):
+        return set()
+    is_minority_view = has_majority(len(down), len(nodes))
+    return {node.name for node in nodes if (node.running != 0) == is_minority_view}
 
 
 def _detect(context: Context) -> Result:
     analysis = require_analysis(context, Step.NODE_SUMMARY)
     down = {node.name: node for node in analysis.nodes if node.running == 0}
     if not down:
-        return Result()
+        return Result(state=_State())
+    state = context.load_state(_State)
+    if cut_off := _find_cut_off_nodes(context, state, analysis.nodes):
+        return Result([replace(_CUT_OFF, name=name) for name in sorted(cut_off)], state=state)
     queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects)
     drained = {node.name for node in analysis.nodes if node.drained_ms is not None}
     findings = []
@@ -48,7 +93,7 @@ def _detect(context: Context) -> Result:
         stopped = find_stopping_queues(queues, name, down=down, drained=drained)
         finding = _build_finding(context, analysis, node, len(stopped))
         findings.append(replace(finding, name=name, since_ms=find_event_start(context, Code.NODE_DOWN, name)))
-    return Result(findings)
+    return Result(findings, state=state)
 
 
 def _build_finding(context: Context, analysis: HealthAnalysis, node: NodeHealth, stopped: int) -> Finding:

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, locate_lasting_queues
 from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
-from brokers.core.text.wording import format_quantity
 from brokers.findings.finding import Finding
 from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
 from brokers.findings.health.steps import Step
@@ -56,7 +55,8 @@ def _assume_online(queue: HostedQueue, nodes: set[str]) -> HostedQueue:
 
 
 def _build_finding(queues: set[HostedQueue], drained: Sequence[str]) -> Finding:
-    detail = f"{format_quantity(len(queues), 'queue')} would stop if one node failed. The Cluster page has the names."
+    count = f"{len(queues):,} of the quorum queues and streams"
+    detail = f"{count} would stop if one node failed. The Cluster page lists them before the classic queues."
     if drained:
         detail += f" In maintenance mode for over {MAINTENANCE_MINUTES} minutes: {format_names(drained)}."
     # A single replica is usually a choice.
