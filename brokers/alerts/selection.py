@@ -15,7 +15,7 @@ from brokers.alerts.state_machine import Slots
 from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
-from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_work_queue
+from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_meant_to_wait, is_work_queue
 from brokers.registry.slots import KnownObject, ObjectIndex
 
 # The broker itself has no slot in the registry.
@@ -87,11 +87,8 @@ def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
         return (
             matches_name(entry.name)
             and (vhosts is None or vhosts(vhost) is not None)
-            and (
-                not (scope.dead_letters or scope.consumed) or is_dead_letter_detail(entry.detail) == scope.dead_letters
-            )
-            # Dramatiq's delayed tasks are meant to wait.
-            and not (scope.consumed and b'"delays_in_worker":true' in entry.detail)
+            and (not scope.dead_letters or is_dead_letter_detail(entry.detail))
+            and not (scope.consumed and is_meant_to_wait(entry.detail))
             and not (scope.backlogs and is_stream(entry.detail))
             and (not scope.names.work_queues_only or is_work_queue(entry.name, entry.detail))
         )

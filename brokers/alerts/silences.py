@@ -12,7 +12,8 @@ from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import RANKS
-from brokers.findings.faults import ProblemIdentity
+from brokers.findings.faults import RENAMED_LOSSES, ProblemIdentity
+from brokers.findings.models import DetectorRecord
 from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.selection import EVERYTHING, NameSelection
 
@@ -170,12 +171,22 @@ def _is_problem_matched_by_silence(
     silence: Silence, fault: ProblemIdentity, name: str, work_queues: WorkQueueLookup
 ) -> bool:
     return (
-        silence.fault in {"", fault.code}
-        and silence.kind in {"", fault.kind}
+        silence.kind in {"", fault.kind}
         and _matches_pattern(silence.vhost, fault.vhost)
         and (selection := silence.selection).matches_name(name)
         and (not selection.work_queues_only or work_queues.is_work_queue(fault.broker_id, fault.vhost, name))
+        and (silence.fault in {"", fault.code} or _was_renamed(silence, fault))
     )
+
+
+def _was_renamed(silence: Silence, fault: ProblemIdentity) -> bool:
+    """Return whether a loss was silenced under its old code, before this broker's loss detection first ran."""
+    # The code of Warren 1.1's advice is a hash, so only its title identifies it.
+    was_loss = silence.fault == "failing" or "Dead letters are being lost" in silence.title
+    if fault.code not in RENAMED_LOSSES or not was_loss:
+        return False
+    record = DetectorRecord.objects.filter(broker_id=fault.broker_id, detector="discards")
+    return record.filter(first_checked_ms__gt=silence.created_ms).exists()
 
 
 def _matches_pattern(pattern: str, name: str) -> bool:

@@ -50,6 +50,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     # Problems with this queue's own dead-letter route, or with its role as a dead-letter queue.
     dead_letter_faults: tuple[DeadLetterProblem, ...] = msgspec.field(default=(), name="letter_faults")
     named_like_dlq: bool = False
+    # No queue exists that it could be named after, such as `orders` for `orders_error`.
+    lacks_namesake: bool = False
     # Its bindings also bring ordinary messages, so receiving dead letters doesn't make it a dead-letter queue.
     fed_by_publishers: bool = False
     # A user's decision on whether it is a dead-letter queue.
@@ -96,6 +98,12 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
         if self.dead_letter_override is not None:
             return self.dead_letter_override
         return bool(self.dead_letters_of) or self.named_like_dlq
+
+    @property
+    def is_confirmed_dead_letter_queue(self) -> bool:
+        """Whether more than its own name shows that this is a dead-letter queue. Only then may a rule skip it."""
+        is_guess = self.lacks_namesake and not self.dead_letters_of and self.dead_letter_override is None
+        return self.is_dead_letter_queue and not is_guess
 
     @property
     def has_single_active_consumer(self) -> bool:

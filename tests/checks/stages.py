@@ -263,6 +263,7 @@ _ON_QUIET_MACHINE = (
     _slow_tests("overload", "The demo on a busy machine", "soak/test_busy_machine.py", versions=(OLDEST,)),
 )
 _SOAK = (
+    _slow_tests("open-problems", "Upgrades during incidents", "releases/test_open_problems.py", versions=(NEWEST,)),
     _slow_tests(
         "open-dashboard", "A dashboard that stays open", "soak/test_open_dashboard.py", _PRINT, versions=(NEWEST,)
     ),

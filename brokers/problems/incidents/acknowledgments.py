@@ -10,10 +10,10 @@ from typing import NamedTuple, TypeVar
 from django.db import transaction
 from django.db.models import Q
 
-from brokers.alerts.models import OPEN, Alert
+from brokers.alerts.models import OPEN, Alert, Recipient
 from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import RANKS, Severity
-from brokers.findings.faults import DELIVERY_LIMIT_LOSS, REJECTS_LOST
+from brokers.findings.faults import RENAMED_LOSSES
 from brokers.findings.health.problem import Code
 from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope, DetectorRecord, Occurrence, Source
 from brokers.problems.incidents.problem import Problem, ProblemStatus
@@ -23,8 +23,6 @@ from brokers.registry.slots import BATCH
 _T = TypeVar("_T")
 # Loss is clearly worse at this multiple of what was acknowledged.
 _WORSE_FACTOR = 2
-# Warren 1.1 reported these as a critical "Failing", or as critical advice on the dead-letter route.
-_RENAMED_LOSSES = frozenset({REJECTS_LOST, DELIVERY_LIMIT_LOSS})
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +91,8 @@ def update_acknowledgments(problems: Sequence[Problem], now_ms: int) -> None:
 
 
 def _carry_over_from_older_release(problems: Sequence[Problem], now_ms: int) -> None:
-    """Keep a loss acknowledged if it was already going on at the upgrade, under another code."""
-    new = [one for one in problems if one.stored is None and one.fault.code in _RENAMED_LOSSES]
+    """Keep a loss notified and acknowledged if it was already going on at the upgrade, under another code."""
+    new = [one for one in problems if one.stored is None and one.fault.code in RENAMED_LOSSES]
     if not new or new[0].finding is None:
         return
     broker = new[0].broker
@@ -111,7 +109,10 @@ def _carry_over_from_older_release(problems: Sequence[Problem], now_ms: int) -> 
     # A detector needs a few polls to measure a loss.
     ongoing = [one for one in new if (one.since_ms or now_ms) <= upgraded_ms + MINUTE_MS]
     by_queue = {(row.vhost, row.name): row for row in rows} if ongoing else {}
+    notified = Recipient.objects.filter(alert=None, closed_ms=None, severity=Severity.CRITICAL, sent_ms__lt=upgraded_ms)
     for problem in ongoing:
+        old_key = problem.fault._replace(code=Code.FAILING.value).key
+        notified.filter(problem_key=old_key).update(problem_key=problem.fault.key, is_loss=True, ended_ms=None)
         row = by_queue.get((problem.fault.vhost, problem.fault.name))
         if row and row.acknowledged_ms is not None:
             given = Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment, AcknowledgmentScope.PROBLEM)

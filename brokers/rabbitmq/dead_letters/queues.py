@@ -125,6 +125,11 @@ def is_named_like_dead_letter_queue(name: str) -> bool:
     return _NAMED_LIKE.search(name) is not None
 
 
+def strip_dead_letter_affix(name: str) -> str:
+    """Return `orders` for `orders.dlq` or `error.orders`."""
+    return _NAMED_LIKE.sub("", name)
+
+
 # Common names in 77 real definitions files: the suffixes .dlq, _dlq, .failed and .dead, and the prefix "dlq.".
 # MassTransit uses _error and _skipped, EasyNetQ uses EasyNetQ_Default_Error_Queue, and Spring uses orders.parkingLot.
 # Rebus and NServiceBus use `error`, and Symfony Messenger uses `failed`.

@@ -34,7 +34,7 @@ def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
     history = list(get_notifications(problem))
     latest = {row.channel_id: row for row in history}
     due = [channel for channel in channels if _is_due(problem, channel, latest.get(channel.pk), now_ms)]
-    if not due:
+    if not due or was_reported_before_upgrade(problem, now_ms):
         return
     first = deserialize_notification(history[0].message) if history else None
     for channel in due:
@@ -61,6 +61,14 @@ def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
             # A webhook's receiver can rely on getting "resolved" only after "firing".
             message = replace(message, status=Notification.Kind.CHANNEL.value)
         enqueue_notification(message, channel_id, group=problem.notification_group)
+
+
+def was_reported_before_upgrade(problem: SystemProblem, now_ms: int) -> bool:
+    """Warren 1.1 reported a failing channel without recording a problem."""
+    if problem.kind != SystemProblem.Kind.CHANNEL or get_notifications(problem).exists():
+        return False
+    channel = Channel.objects.filter(pk=problem.subject, failure_told_ms__gte=problem.started_ms).first()
+    return channel is not None and not has_lost_alerts(channel.pk, channel.failure_told_ms or 0, now_ms)
 
 
 def _choose_channels(problem: SystemProblem, general: list[Channel], working: list[Channel]) -> Sequence[Channel]:

@@ -93,3 +93,14 @@ def test_heartbeat_allows_time_to_report_a_failing_channel(warren: Installation)
     assert beat()
     assert warren.run(2)
     assert not warren.run(1)
+
+
+def test_failure_that_an_older_release_reported_is_repeated_only_for_new_alerts(warren: Installation) -> None:
+    warren.add_channel("pager").answer = status(410)
+    mail = warren.add_channel("mail", fallback=True, problems=False)
+    Channel.objects.filter(name="pager").update(failing_since_ms=now_ms() - 600_000, failure_told_ms=now_ms() - 1000)
+    assert warren.run(3, minutes=3)
+    assert not list_payloads(mail)
+    fire_alert(warren)
+    warren.run(2)
+    assert len(list_payloads(mail)) == 1
