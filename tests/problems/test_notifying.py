@@ -97,15 +97,13 @@ def test_lower_severity_is_no_recovery_but_its_return_notifies(cluster):
         assert [one.status for one in cluster.run(300, 60).get("on-call", [])] == expected
 
 
-def test_loss_that_stops_ends_and_notifies_when_it_returns(cluster):
+def test_loss_that_leaves_a_backlog_has_not_ended_and_notifies_when_it_returns(cluster):
     make_webhook()
     received = []
     for fault in ("losing", "slow", "losing"):
         cluster.faults = {"other.a": fault}
         received += cluster.run(480 if fault == "slow" else 240, 60)["on-call"]
-    # A loss ends only after a pause, by which time the milder fault has notified.
-    assert [one.title.split(":")[0] for one in received] == ["Critical", "Warning", "Ended", "Critical"]
-    assert ["Still open:" in one.text for one in received if one.status == "resolved"] == [True]
+    assert [one.title.split(":")[0] for one in received] == ["Critical", "Warning", "Critical"]
 
 
 def test_old_threshold_alert_does_not_hide_a_crash_or_its_deploy(cluster, clock):

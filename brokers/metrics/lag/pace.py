@@ -97,7 +97,7 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     # Tasks that queue up behind scheduled ones are scheduled too, unless the queue normally has prompt work.
     queued = schedules & hints.full & ~has_prompt_work
     only_held = _track_held_messages(p, m, now, progress, schedules & (queued | ~hints.blocked), queued, elapsed)
-    absent = (now.consumers == 0) & (now.unacked == 0) & (now.ready > 0)
+    absent = (now.consumers == 0) & ((now.unacked == 0) | _has_subscribers(p)) & (now.ready > 0)
     working = now.has_figures & ~absent & (now.ready + now.unacked > 0) & ~only_held
     # Progress shows only when the counters are read.
     reading_s = np.fmax(m["apart_ms"] / 1000, elapsed)
@@ -181,6 +181,12 @@ def _apply_hints(p: dict[str, Floats], hints: WorkHints) -> tuple[Floats, Floats
     return away_s, job_s
 
 
+def _has_subscribers(p: dict[str, Floats]) -> Flags:
+    """On such a queue, unacked messages without a consumer are those of a subscriber that died with its node."""
+    subscribed: Flags = p["pattern"] == CODES[WorkPattern.SUBSCRIBED]
+    return subscribed
+
+
 def _resume_after_gap(p: dict[str, Floats], now: QueueChanges) -> None:
     """Restart the clocks of the queues that may have been worked while Warren wasn't polling."""
     changed = p["delivered"] != now.tick.figures.get("delivered", np.nan)
@@ -201,6 +207,9 @@ def _detect_progress(p: dict[str, Floats], m: dict[str, Floats], now: QueueChang
     # A peek is a delivery too, so without acks or a subscriber, the depth must confirm that messages left.
     confirmed = (now.acked > 0) | now.attended | (now.ready <= now.delivered / 2) | (at_ms - m["fell_ms"] <= _SKEW_MS)
     confirmed |= (now.entered > 0) & (now.grew <= now.entered - now.delivered / 2) & repeated
+    # A node that rejoins brings back its old counts, so an abandoned queue needs more than a jump of its counters.
+    is_abandoned = _has_subscribers(p) & (now.consumers == 0) & (p["away.current"] > _POLL_S)
+    confirmed &= ~is_abandoned | (at_ms - m["fell_ms"] <= _SKEW_MS) | (m["fetches"] > 2)
     uncounted = (now.blind | np.isnan(m["told_ms"])) & (now.consumers > 0)
     progress: Flags = (moved & confirmed) | (fell & (uncounted | (p["worked_ms"] < p["delivered_ms"]) & repeated))
     return progress
@@ -297,7 +306,8 @@ def _name_patterns(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges
     # A quorum queue counts a basic.get as a consumer until the ack, so only an idle or prefetching one is a subscriber.
     subscribed = now.attended & now.consumers_told & (now.unacked != now.consumers) & (m["unacked"] != m["consumers"])
     alone = (now.consumers == 0) & now.consumers_told
-    fetching = alone & ((progress & (m["fetches"] > 0)) | ((now.unacked > 0) & (m["consumers"] == 0)))
+    is_holding = (now.unacked > 0) & (m["consumers"] == 0) & ~_has_subscribers(p)
+    fetching = alone & ((progress & (m["fetches"] > 0)) | is_holding)
     # The consumer came and went with a single message, twice.
     flickers = alone & progress & (m["consumers"] > 0) & (m["unacked"] == m["consumers"])
     p["polled"][flickers] += 0.5

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 import numpy as np
@@ -19,7 +19,10 @@ from brokers.jobs.periodic.parts import has_part_failed
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
-from brokers.problems.detection.detector import Context, MissingInputError
+from brokers.problems.detection.detector import Context, MissingInputError, Result
+
+# A rate says nothing about a longer gap in the polls.
+_LONGEST_GAP_S = 600
 
 
 def require_analysis(context: Context, step: Step) -> HealthAnalysis:
@@ -68,6 +71,27 @@ def build_queue_findings(snapshot: LatestSnapshot, slots: Iterable[int], templat
             weight=weight,
         )
     return findings
+
+
+class _Totals(msgspec.Struct):
+    at_ms: int = 0
+    by_slot: dict[int, float] = {}
+
+
+def add_up_messages(context: Context, findings: Sequence[Finding], rates: Mapping[int, float]) -> Result:
+    """Extend each finding's count from its window to its whole duration. `rates` are per second, by queue ID."""
+    before = context.load_state(_Totals)
+    elapsed_s = min(max(context.snapshot.at_ms - before.at_ms, 0) / 1000, _LONGEST_GAP_S)
+    totals = _Totals(context.snapshot.at_ms if rates else 0)
+    result = Result(state=totals)
+    for finding in findings:
+        messages = finding.messages
+        if (slot := finding.slot) is not None and slot in rates:
+            total = before.by_slot.get(slot, -math.inf) + float(np.fmax(rates[slot], 0)) * elapsed_s
+            totals.by_slot[slot] = max(total, messages or 0)
+            messages = round(totals.by_slot[slot]) or None
+        result.findings.append(msgspec.structs.replace(finding, messages=messages))
+    return result
 
 
 def describe_consumers(queue: QueueGroup) -> str:

@@ -31,6 +31,9 @@ _MISSING_ACKS: Final = (
     "Check for a missing ack: every code path must ack or reject its message. "
     "If none is missing, the consumer has slowed down, so check its dependencies."
 )
+_MQTT_SESSION: Final = (
+    "Check that the client is acking its messages, and reconnect it if it hangs. A session has only one consumer."
+)
 _LOST_CHANNEL: Final = (
     "The application is still connected, but its channel was closed or its consumer was canceled. "
     "Check its log for a channel error, and have it subscribe again, for example by restarting it."
@@ -49,6 +52,8 @@ def fit_advice_to_evidence(context: Context, findings: Sequence[Finding]) -> lis
         row = None if finding.slot is None else table.find_row(finding.slot)
         if row is None:
             return finding
+        if finding.code == Code.FALLING_BEHIND and finding.name.startswith("mqtt-subscription-"):
+            return replace(finding, title="MQTT client stalled or slow", advice=_MQTT_SESSION)
         if finding.code == Code.FALLING_BEHIND and ready[row] < unacked[row] / 10:
             return replace(finding, title=UNACKED_GROWING, advice=_MISSING_ACKS)
         names = get_queue_traits(table.objects[row]).last_consumers if finding.code == Code.NO_CONSUMER else ()

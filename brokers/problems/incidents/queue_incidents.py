@@ -72,7 +72,7 @@ def group_by_queue(problems: Sequence[Problem], now_ms: int) -> list[list[Proble
 
 def select_starting_symptoms(members: Sequence[Problem]) -> Sequence[Problem]:
     """Return those of the sorted problems whose start can be the incident's. An old one doesn't backdate it."""
-    candidates = [one for one in members if not is_aftermath(one)] or members
+    candidates = [one for one in members if not is_aftermath(one) or is_failing_work(one)] or members
     oldest_ms = (candidates[0].since_ms or 0) - RELATED_MS
     return [one for one in candidates if (one.since_ms or 0) >= oldest_ms]
 

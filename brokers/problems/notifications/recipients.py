@@ -63,8 +63,7 @@ class RecipientList:
         """Update the rows whose problem is gone or is now routed elsewhere."""
         current = {entry.row.pk for entry in entries}
         open_ids = {(evidence.id, evidence.level) for evidence in found}
-        worst_levels = _find_worst_levels(found)
-        open_keys = {one.key for one in found if not one.alert and one.hold != Hold.SILENCED}
+        ongoing = _list_ongoing_subjects(found)
         unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:
@@ -72,8 +71,7 @@ class RecipientList:
             is_problem = row.alert_id is None
             if is_problem and (row.evidence_id, row.level) not in open_ids:
                 if listed.is_complete and not _is_unchecked(row, listed.unchecked_keys):
-                    is_replaced = worst_levels.get(_get_subject(row), -1) >= row.level
-                    self._end_problem(row, is_superseded=is_replaced or row.problem_key in open_keys)
+                    self._end_problem(row, is_superseded=_get_subject(row) in ongoing or row.problem_key in ongoing)
                 else:
                     self._wait_for_data(row)
                 continue
@@ -126,7 +124,7 @@ class RecipientList:
         if row.sent_ms is None:
             self.update(row, hold=row.hold or Hold.RECOVERING)
         elif is_superseded and not row.is_event:
-            # A backlog isn't resolved when the queue starts to lose messages instead, or when it becomes less severe.
+            # An incident ends with its last symptom, however mild that is.
             self.update(row, hold=Hold.SUPERSEDED)
         elif row.hold == Hold.SUPERSEDED:
             # It ends together with the problem that replaced it.
@@ -250,16 +248,10 @@ def _is_unchecked(row: Recipient, unchecked: frozenset[str]) -> bool:
     return row.problem_key in unchecked
 
 
-def _find_worst_levels(found: Sequence[Evidence]) -> dict[_Subject, int]:
-    """Return the highest level among each subject's detected problems."""
-    levels: dict[_Subject, int] = {}
-    for evidence in found:
-        if evidence.alert or evidence.is_event:
-            continue
-        fault = evidence.problem.fault
-        subject = (fault.vhost, fault.name) if fault.is_queue_condition else evidence.key
-        levels[subject] = max(evidence.level, levels.get(subject, evidence.level))
-    return levels
+def _list_ongoing_subjects(found: Sequence[Evidence]) -> set[_Subject]:
+    """Return the subjects that have a detected symptom."""
+    faults = (one.problem.fault for one in found if not one.alert and not one.is_event)
+    return {(fault.vhost, fault.name) if fault.is_queue_condition else fault.key for fault in faults}
 
 
 def _get_subject(row: Recipient) -> _Subject:

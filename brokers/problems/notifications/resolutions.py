@@ -26,7 +26,7 @@ from brokers.problems.notifications.loss_events import (
 )
 from brokers.problems.notifications.outbox import enqueue_resolved_notification
 from brokers.problems.notifications.plain_message import build_plain_message
-from brokers.problems.notifications.resolved_message import build_resolved_message
+from brokers.problems.notifications.resolved_message import build_resolved_message, is_leftover
 
 RESOLUTION_PART = "Resolution routing"
 # While others in the group still fire, resolutions are batched for this long.
@@ -73,9 +73,9 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     recovering = _find_recovering_queues(over, still, now_ms)
     # Confirming a loss can take longer than noticing that the queue's problem is gone.
     unconfirmed = {get_incident_queue(row) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
-    waiting = {
-        row for row in over if (row.vhost, row.source_queue) in recovering or get_incident_queue(row) in unconfirmed
-    }
+    waiting = {row for row in over if get_incident_queue(row) in unconfirmed}
+    # A rule's alert is resolved when its own condition ends.
+    waiting |= {row for row in over if not row.alert_id and (row.vhost, row.source_queue) in recovering}
     rows = [row for row in over if row not in waiting]
     if not rows:
         return 0
@@ -89,7 +89,9 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
 def _find_recovering_queues(over: Sequence[Recipient], still: Sequence[Recipient], now_ms: int) -> set[tuple[str, str]]:
     """Return the queues whose ended symptoms wait for the others, so that the incident ends with one notification."""
     recent = [row for row in over if abs(now_ms - (row.ended_ms or 0)) < RELATED_MS]
-    return messages.list_source_queues(recent) & messages.list_source_queues(still)
+    return messages.list_source_queues(recent) & messages.list_source_queues(
+        [row for row in still if not is_leftover(row)]
+    )
 
 
 def _close_unsent(rows: QuerySet[Recipient], now_ms: int) -> None:

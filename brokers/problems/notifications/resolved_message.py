@@ -38,7 +38,8 @@ def build_resolved_message(
         subjects = replace(subjects, title=last.message["rule"] if last else subjects.title)
     # A row that has ended is only waiting for another one.
     others = [row for row in still if row.hold != Hold.SILENCED and row.ended_ms is None]
-    is_partial = bool(others) and (subjects.is_incident or bool(_list_open_symptoms(rows, others)))
+    symptoms = others if all(map(is_leftover, rows)) else [row for row in others if not is_leftover(row)]
+    is_partial = bool(others) and (subjects.is_incident or bool(_list_open_symptoms(rows, symptoms)))
     if all(row.is_event for row in rows):
         prefix = "Closed"
     elif any(endings.values()) or any(map(words.get_ending, alerts)):
@@ -47,6 +48,11 @@ def build_resolved_message(
         prefix = "Partly resolved" if is_partial else "Resolved"
     more = [_describe_others(subjects, rows, others)] if others else []
     return messages.build_message(Notification.Kind.RESOLVED, prefix, subjects, more, now_ms)
+
+
+def is_leftover(row: Recipient) -> bool:
+    """Return whether a row is about dead letters, which stay after their source has recovered."""
+    return bool(row.failure_group_id or (row.alert_id and row.source_queue not in {"", row.name}))
 
 
 def _was_sent_alone(row: Recipient) -> bool:
@@ -118,7 +124,9 @@ def _describe_problems(
     for row in rows:
         by_line[_get_line_key(row)].append(row)
     first = rows[0]
-    listed = sorted(rows, key=lambda row: (not endings[row.pk], bool(row.failure_group_id), not row.topic))
+    listed = sorted(
+        rows, key=lambda row: (bool(row.vhost), not endings[row.pk], bool(row.failure_group_id), not row.topic)
+    )
     others = Recipient.objects.filter(broker_id=first.broker_id, closed_ms=None, ended_ms=None, alert=None)
     others = others.filter(name__in={row.name for row in listed[:MOST_OBJECTS]}).exclude(hold=Hold.SILENCED)
     remaining = {(one.kind, one.vhost, one.name): one for one in others.filter(is_event=False).order_by("level")}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from brokers.core.text import formats
 from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.problem import Code
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem
 from brokers.problems.incidents.queue_incidents import is_aftermath
@@ -15,9 +16,12 @@ from dashboard.problems.queries.row import ProblemRow
 def describe_impact(facts: VisibleBrokerState, row: ProblemRow) -> str:
     """Return text such as `63 failed · 410 waiting`, or "" if no count is known."""
     findings = [one.finding for one in row.problems if one.finding]
+    failed = (one.messages or 0 for one in findings if one.code in {Code.FAILING, Code.DEAD_LETTERS_GROW})
     counts: dict[str, float] = {
-        "lost": sum(one.messages or 0 for one in findings if one.is_loss),
-        "failed": sum(one.count for one in row.failures),
+        "lost": sum(one.messages or 0 for one in findings if one.is_loss and not one.is_inferred),
+        "missing": sum(one.messages or 0 for one in findings if one.is_inferred),
+        # Scans, the queue and its dead-letter queue all count the same failures.
+        "failed": max([sum(one.count for one in row.failures), *failed]),
     }
     if ongoing := next((one for one in row.problems if one.source_queue and not is_aftermath(one)), None):
         counts |= _count_queued_messages(facts, ongoing)

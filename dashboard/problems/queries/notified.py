@@ -25,7 +25,7 @@ _REASONS: dict[str, str] = {
     Hold.ACKNOWLEDGED: "the problem was acknowledged",
     Hold.NO_DATA: "Warren has no current data from the broker",
     Hold.PENDING: "the alert is still pending",
-    Hold.RECOVERING: "the problem is recovering",
+    Hold.RECOVERING: "the problem is recovering or no longer needs action",
     Hold.RECURRING: "the alert is muted",
 }
 

@@ -86,7 +86,8 @@ def read_audit_log_events(selection: EventSelection) -> Iterator[Event]:
     failures = _describe_failed_replays(entries)
     for activity in build_visible_audit_entries(selection.rights, entries):
         event = _build_event(selection, activity, policies.get(activity.entry.pk))
-        yield replace(event, detail=failures.get(activity.entry.pk, event.detail))
+        failure = failures.get(activity.entry.pk)
+        yield replace(event, detail=failure, has_failed_again=True) if failure else event
 
 
 def _describe_failed_replays(entries: Sequence[AuditEntry]) -> dict[int | None, str]:

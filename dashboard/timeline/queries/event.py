@@ -76,6 +76,7 @@ class Event:
     url: str = ""
     undo_url: str = ""
     is_undone: bool = False
+    has_failed_again: bool = False
     remove_url: str = ""
     # The access plan that an action applied.
     plan_id: int | None = None

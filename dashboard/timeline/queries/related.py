@@ -13,6 +13,7 @@ from brokers.alerts.causes import SLACK_MS
 from brokers.findings.faults import COLLECTING_STOPPED, POLICY_COPY, SHORTER_RETENTION
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem
+from brokers.problems.incidents.queue_incidents import is_failing_work
 from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.timeline import compare
 from brokers.timeline.models import AffectedObject
@@ -25,6 +26,7 @@ from dashboard.timeline.queries.selection import TimelineTarget
 # Anyone may read a channel, so it gets only the changes that a viewer can see.
 _VIEWER = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
 _WITH_TIMELINE = frozenset({Kind.QUEUE, Kind.EXCHANGE, *POLICY_KINDS})
+_REPLAYS = frozenset({"letters.replay", "letters.edit"})
 _MOST_EVENTS = 8
 _MOST_QUEUES = 5
 # How many of a vhost's or broker's events are checked for a link.
@@ -57,6 +59,12 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
     if problem.fault.code in {SHORTER_RETENTION, COLLECTING_STOPPED, POLICY_COPY}:
         # Saving Warren's policy isn't the cause, and undoing that can destroy messages.
         found = [event for event in found if not (event.action == "policy.set" and is_limit_policy(event.summary))]
+    if is_failing_work(problem) or problem.fault.is_failure_group:
+        # A replay is a response to failures. It adds to them only if its messages failed again.
+        found = [event for event in found if event.action not in _REPLAYS or event.has_failed_again]
+    if problem.finding and problem.finding.is_inferred:
+        # This entry is the problem itself.
+        found = [one for one in found if one.action != "queue.purge" or one.at_ms < start_ms]
     distinct = {event.position: event for event in found}
     nearest = sorted(distinct.values(), key=lambda event: (event.is_frequent, -event.at_ms))[:_MOST_EVENTS]
     return tuple(sorted(nearest, key=lambda event: event.position, reverse=True))

@@ -10,9 +10,11 @@ import pytest
 from brokers.alerts.backtest import run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
+from brokers.alerts.models import Notification
 from brokers.core.by_broker import clear_broker_caches
 from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_queue_url
+from brokers.findings.current import get_current_findings
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.models import NewestOnly
 from brokers.messages.queue_lock import lock_queue
@@ -22,12 +24,15 @@ from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.notifications.compose import create_due_notifications
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex, ObjectName
 from dashboard.accounts.models import Role
 from dashboard.alerts.queries.thresholds import build_metric_choices
 from dashboard.integrations.prometheus.broker_metrics import find_indices_of_unhealthiest_queues
+from tests.alerts.rows import make_webhook
 from tests.brokers.findings.test_failure_states import fail, fail_on_poison
 from tests.brokers.findings.worked_queue import Message, Workload, iter_polls
 from tests.problems.support import list_problem_rows
@@ -38,7 +43,7 @@ from tests.support.warren.pages import signed_in
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 
 
-def poll(load: Workload, seconds: int = 360) -> Broker:
+def poll(load: Workload, seconds: int = 360, after_each=lambda _broker, _at_ms: None) -> Broker:
     """Store the workload's polls up to now. A new process takes over for the last two."""
     broker, details = make_broker("shop"), load.define_queues()
     queues = [snapshot_queue("v", name, detail=detail) for name, detail in details.items()]
@@ -57,6 +62,7 @@ def poll(load: Workload, seconds: int = 360) -> Broker:
         snapshot = Snapshot(start_ms + second * 1000, {**tables, Kind.QUEUE: table})
         last = add_derived_columns(broker.pk, snapshot, directory, PollInputs(last=last))
         save_snapshot(broker.pk, last, 10_000)
+        after_each(broker, last.at_ms)
     detect_problems(broker)
     return broker
 
@@ -99,6 +105,29 @@ def test_trickle_or_fixed_failure_is_a_notice_with_its_source(load: Workload) ->
     slots = dict(BrokerObject.objects.filter(kind="queue").values_list("name", "slot"))
     assert list_warnings() == []
     assert analyze_snapshot(get_latest_snapshot(broker.pk)).dead_letter_sources == {slots["parked"]: (slots["work"],)}
+
+
+def test_growth_that_turns_into_failing_is_no_recovery_and_has_a_total(clock) -> None:
+    """A burst of failures is only growth. The steady failures that follow are reported on their source."""
+    load = Workload(rate=1)
+    share = fail(0.65)
+
+    def handle(message: Message) -> str:
+        return share(message) if message.entered_s >= 600 or message.entered_s == 300 else "ack"
+
+    def notify(broker: Broker, at_ms: int) -> None:
+        clock.freeze(at_ms)
+        load.burst_every_s = 300 if not any(second >= 300 for second, _ in load.log) else 1
+        detect_problems(broker)
+        create_due_notifications(problems=record_new_and_resolved_problems(at_ms))
+
+    make_webhook(fallback=True)
+    load.handle, load.speed = handle, 999
+    broker = poll(load, 1200, notify)
+    titles = [one.message["title"].partition(" (")[0] for one in Notification.objects.order_by("pk")]
+    assert titles == ["Warning: Dead-letter queue growing", "Warning: Failing"]
+    total = max(one.messages or 0 for one in get_current_findings(broker.pk).findings)
+    assert total == pytest.approx(sum(outcome == "reject" for _, outcome in load.log), rel=0.1)
 
 
 def test_api_page_and_metrics_agree_with_the_handler() -> None:

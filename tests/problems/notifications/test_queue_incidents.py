@@ -86,7 +86,8 @@ def test_alert_that_reopens_an_acknowledged_incident_notifies_again(scene):
     post(scene, build_finding("no_consumer", "No consumers"), "acknowledge")
     scene.run(30)
     scene.values["ready"] = 0
-    scene.run(180, 60)
+    # The alert doesn't wait for the other symptom.
+    assert [one.status for one in scene.run(300, 60)["chat"]] == ["resolved"]
     scene.values["ready"] = 500
     assert list_titles(scene, 360) == ["Critical: Long (pay.a on shop)"]
 
@@ -251,6 +252,7 @@ def test_deleting_a_full_queue_is_one_notification_and_every_pager_incident_clos
     make_webhook("program", fallback=True)
     make_chat("rules only", problems=False)
     make_rule("Long", measure="ready", above=10)
+    scene.run(360, 60)
     scene.faults["pay.a"] = "stopped"
     firing = scene.run(300, 60)["chat"]
     scene.delete_queue()
@@ -286,3 +288,11 @@ def test_deleted_queues_page_shows_its_loss(scene, place):
     text = Page.open(client, f"/brokers/{scene.broker.pk}/queue", vhost="/", name="pay.a").text
     assert "500 were lost. Acknowledge" in text
     assert "The queue was deleted or expired" in text
+
+
+def test_leftover_dead_letters_do_not_delay_the_recovery(scene):
+    group = build_finding("failure.1", "New kind of failure", "pay.dlq.a", queues=(("/", "pay.a"),))
+    scene.report(FAILING, group)
+    assert list_titles(scene) == ["Warning: Failing (pay.a on shop)"]
+    scene.report(group)
+    assert list_titles(scene, 300) == ["Resolved: Failing (pay.a on shop)"]

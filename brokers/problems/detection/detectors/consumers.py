@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from functools import partial
 
 import msgspec
@@ -10,12 +11,14 @@ import msgspec
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
+from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
+from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup, build_queue_group
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.overflow import describe_full_queue
-from brokers.findings.health.text.work import describe_missed_pace
+from brokers.findings.health.text.work import describe_missed_pace, get_queue_work
 from brokers.findings.levels import WAITING
 from brokers.metrics.lag.derived_columns import STATES_PART
 from brokers.metrics.lag.pace_store import get_broker_paces
@@ -65,12 +68,39 @@ CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items(
 def _detect(context: Context) -> Result:
     require_poll_part(context, STATES_PART)
     findings: list[Finding] = []
-    for group in require_analysis(context, Step.CONSUMERS).groups[Step.CONSUMERS]:
+    analysis = require_analysis(context, Step.CONSUMERS)
+    for group in analysis.groups[Step.CONSUMERS]:
         template = _TEMPLATES[group.state or ConsumerState.STOPPED]
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
-    findings = flag_unused_queues(context.snapshot, findings)
+    findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
+    findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
     return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
+
+
+def _skip_expiring_by_design(context: Context, findings: list[Finding]) -> list[Finding]:
+    """Expiry is only a recommendation if no consumer is expected, as on the queue of an offline device."""
+    new = {one.slot for one in findings if one.code == Code.NO_CONSUMER} - {one.slot for one in context.previous}
+    current = get_current_findings(context.broker.pk).reported if new else ()
+    routine = new & {one.slot for one in current if one.code == Code.EXPIRING and one.severity is Severity.NOTICE}
+    unused = {slot for slot in routine if slot is not None and not get_queue_work(context.snapshot, slot).worked_ms}
+    return [one for one in findings if one.slot not in unused]
+
+
+def _keep_unrecovered(context: Context, reported: set[int]) -> Iterator[Finding]:
+    """A state that is unknown, or tentative again after a gap in the polls, is no recovery."""
+    table = context.snapshot.table(Kind.QUEUE)
+    for old in context.previous:
+        if old.slot is None or old.slot in reported or old.severity is Severity.NOTICE:
+            continue
+        row = table.find_row(old.slot)
+        if row is None or table.objects[row].gone_ms or get_queue_traits(table.objects[row]).paused:
+            continue
+        state = table.get_value(old.slot, "consumer_state")
+        if math.isnan(state) and table.get_value(old.slot, "ready") != 0:
+            yield old
+        elif state in _TEMPLATES and table.get_value(old.slot, "tentative") == 1:
+            yield build_queue_findings(context.snapshot, [old.slot], _TEMPLATES[ConsumerState(int(state))])[old.slot]
 
 
 def _skip_delay_after_surges(context: Context, findings: list[Finding]) -> list[Finding]:

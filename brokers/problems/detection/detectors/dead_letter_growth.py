@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 import msgspec
 
@@ -12,6 +13,7 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.findings.finding import Finding
 from brokers.findings.health.dead_letters import DeadLetters
+from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.failures import format_names
@@ -19,6 +21,7 @@ from brokers.metrics.collected import get_value_with_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (
+    add_up_messages,
     build_queue_findings,
     require_analysis,
 )
@@ -38,12 +41,22 @@ _GROWING = Finding(
 def _detect(context: Context) -> Result:
     analysis = require_analysis(context, Step.DEAD_LETTERS)
     findings: list[Finding] = []
-    for vhost in analysis.dead_letters:
+    unhealthy = {slot for group in analysis.queues for slot in group.members}
+    # A warning lasts for as long as its source has a problem. Lowering it would be reported as a recovery.
+    warned = {one.slot for one in context.previous if one.severity is Severity.WARNING}
+    kept = {slot for slot, own in analysis.dead_letter_sources.items() if slot in warned and unhealthy & set(own)}
+    cluster = ClusterHistory(context.snapshot)
+    for summary in analysis.dead_letters:
+        new = summary.grown_by_slot.keys() - summary.notices - warned
+        doubtful = new if new and cluster.may_be_inflated(context.snapshot.at_ms) else set()
+        vhost = replace(summary, notices=summary.notices - kept | doubtful)
         for severity in (Severity.WARNING, Severity.NOTICE):
             growth = vhost.select_growth(notices=severity is Severity.NOTICE)
             if growth.growing:
                 findings += _iter_findings(context.snapshot, growth, severity, analysis.dead_letter_sources)
-    return Result(findings)
+    slots = (one.slot for one in findings if one.slot is not None and one.severity is Severity.WARNING)
+    rates = {slot: get_value_with_collected(context.snapshot, Kind.QUEUE, slot, "growth") / 60 for slot in slots}
+    return add_up_messages(context, findings, rates)
 
 
 def _iter_findings(

@@ -15,6 +15,7 @@ from brokers.findings.health.text.failures import describe_queue_failure
 from brokers.metrics.lag.derived_columns import FAILURES_PART
 from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.problems.detection.analyzed import (
+    add_up_messages,
     build_queue_findings,
     require_analysis,
     require_poll_part,
@@ -57,7 +58,12 @@ def _detect(context: Context) -> Result:
         for slot, finding in build_queue_findings(context.snapshot, slots, template).items():
             detail = describe_queue_failure(context.snapshot, slot, failures[slot])
             findings.append(_add_measurements(finding, failures[slot], detail))
-    return Result(findings)
+    rates = {
+        one.slot: (one.messages or 0) / max(failures[one.slot].outcomes.span_s, 1)
+        for one in findings
+        if one.slot is not None and one.code != Code.REDELIVERY_LOOP
+    }
+    return add_up_messages(context, findings, rates)
 
 
 def _add_measurements(finding: Finding, failure: QueueFailure, detail: str) -> Finding:

@@ -23,6 +23,7 @@ from brokers.timeline.compare import NEW_CLIENT_VERSION
 PROTOCOLS: Final = {"amqp091": AMQP_091, "amqp10": "AMQP 1.0", "mqtt": "MQTT", "stream": "Stream"}
 # Channels are listed about once a minute.
 _LISTED_MS: Final = 75_000
+_RESUME_MS: Final = 90_000
 # Traffic that was steady for this long is unlikely to end beside an unrelated deploy.
 _ESTABLISHED_MS: Final = 60 * MINUTE_MS
 _RESTORE_ACCESS: Final = "Restore the user and its permissions, or give the publisher new credentials."
@@ -180,7 +181,10 @@ def _find_restart(stop: Stop) -> Cause | None:
     outages = [one for one in events if one.kind in {*node_kinds, EventKind.UNREACHABLE}]
     if kinds.isdisjoint(node_kinds) or not any(stop.coincides_with(one.at_ms - 15_000, one.at_ms) for one in outages):
         return None
-    what = "went down" if kinds.isdisjoint({EventKind.NODE_RESTARTED, EventKind.NODE_UP}) else "restarted"
+    # Publishers need some time to resume once their node is back.
+    if any(one.kind == EventKind.NODE_UP and stop.events.context.now_ms - one.at_ms < _RESUME_MS for one in events):
+        return None
+    what = "restarted" if EventKind.NODE_RESTARTED in kinds else "went down"
     return Cause(
         f"A RabbitMQ node {what}, and publishing didn’t resume.",
         "Restart the publisher, and enable automatic reconnection in its client library.",

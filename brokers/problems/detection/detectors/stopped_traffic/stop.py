@@ -83,6 +83,7 @@ class VhostEvents:
         )
         found: dict[str, list[Observation]] = {operation: [] for operation in operations}
         rows = Observation.objects.filter(broker=self.context.broker, last_ms__gte=self.since_ms)
+        rows = rows.exclude(client__startswith="Warren: ")
         for row in rows.filter(operation__in=operations, vhost__in=["", self.vhost])[:_MAX_ROWS]:
             found[row.operation].append(row)
         return found
