@@ -125,7 +125,7 @@ reference: setup ## Regenerate the manual's reference pages from the code
 bench: setup ## Run the benchmarks; prints a table and writes benchmarks/results/latest.json
 	@$(BIN)/python -m benchmarks $(BENCH_ARGS)
 
-scorecard: setup gate-needs ## Score the notifications for healthy workloads and incidents (20 minutes)
+scorecard: setup gate-needs ## Score the notifications for healthy workloads and incidents (an hour)
 	@$(BIN)/python -m tests.apps.scorecard $(SCORECARD_ARGS)
 
 screenshots: setup gate-needs ## Retake the screenshots in docs/images (15 minutes)

@@ -17,6 +17,7 @@ import django
 from django.conf import settings
 
 from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.irregular_polls import list_false_claims
 from tests.apps.scorecard.live import record, run_live
 from tests.apps.scorecard.observer import Claim, Observer
 from tests.apps.scorecard.recording import RECORDINGS, Recording, load_recording
@@ -38,6 +39,7 @@ class _Outcome:
     rows: list[Row] = field(default_factory=list)
     others: list[str] = field(default_factory=list)
     claims: list[Claim] = field(default_factory=list)
+    false_claims: list[str] = field(default_factory=list)
 
 
 def _parse_arguments() -> argparse.Namespace:
@@ -53,13 +55,14 @@ def _parse_arguments() -> argparse.Namespace:
     mode.add_argument("--listener", action="store_true", help="add a management user and the event listener")
     mode.add_argument("--replay", action="store_true", help="play the recordings on a simulated clock")
     parser.add_argument("--recordings", type=Path, default=RECORDINGS, help="another folder, such as a run's output")
-    parser.add_argument("--no-prometheus", action="store_true", help="replay only the management API")
+    parser.add_argument("--no-prometheus", action="store_true", help="give Warren only the management API")
     parser.add_argument("--pages", action="store_true", help="in a replay, also compare pages with Problems")
+    parser.add_argument("--seed", type=int, help="in a replay, disturb the polls and list only false claims")
     options = parser.parse_args()
     if unknown := set(options.names) - {*WORKLOADS, *_SUITES}:
         parser.error(f"Unknown workload: {', '.join(sorted(unknown))}. See --list.")
-    if (options.no_prometheus or options.pages) and not options.replay:
-        parser.error("--no-prometheus and --pages require --replay.")
+    if (options.pages or options.seed) and not options.replay:
+        parser.error("--pages and --seed require --replay.")
     if options.minutes is not None and not options.minutes > 0:
         parser.error("--minutes must be greater than 0.")
     options.brokers = {}
@@ -76,14 +79,16 @@ def _parse_arguments() -> argparse.Namespace:
     return options
 
 
-def _replay(recording: Recording, seconds: float, *, prometheus: bool, pages: bool) -> Observer:
+def _replay(recording: Recording, seconds: float, options: argparse.Namespace) -> Observer:
     os.environ["DJANGO_SETTINGS_MODULE"] = "tests.settings"
     copy_migrated_database(Path(settings.DATABASES["default"]["NAME"]))
     django.setup()
     from tests.apps.scorecard.playback import play_recording  # noqa: PLC0415 - requires Django
 
     try:
-        return play_recording(recording, seconds, prometheus=prometheus, pages=pages)
+        return play_recording(
+            recording, seconds, prometheus=not options.no_prometheus, pages=options.pages, seed=options.seed
+        )
     finally:
         shutil.rmtree(settings.WARREN_DATA_DIR)
 
@@ -99,20 +104,25 @@ def _score_broker(options: argparse.Namespace, broker: str) -> _Outcome:
         if not options.minutes and len(workloads) >= len(recording.workloads):
             seconds = recording.polls[-1]
         recording.polls = [at_s for at_s in recording.polls if at_s <= seconds]
-        observer = _replay(recording, seconds, prometheus=not options.no_prometheus, pages=options.pages)
+        observer = _replay(recording, seconds, options)
         observer.save(folder)
     elif options.record_only:
         recording = record(options.version, workloads, seconds, folder)
         recording.save(options.recordings / f"{broker}.json.xz")
         return _Outcome(recording.workloads)
     else:
-        recording, observer = run_live(options.version, workloads, seconds, folder, listener=options.listener)
+        recording, observer = run_live(
+            options.version, workloads, seconds, folder, listener=options.listener, prometheus=not options.no_prometheus
+        )
         recording.save((options.recordings if options.record else options.output) / f"{broker}.json.xz")
     workloads = [one for one in workloads if one.name in recording.workloads]
+    false_claims = list_false_claims([WORKLOADS[name] for name in recording.workloads], observer)
+    if options.seed is not None:
+        return _Outcome(recording.workloads, false_claims=false_claims)
     alerts = [evaluate_thresholds(recording, limit) for limit in LIMITS]
     others = list_unattributed([WORKLOADS[name] for name in recording.workloads], observer)
     rows = [(score_warren(one, observer), alerts) for one in workloads]
-    return _Outcome(recording.workloads, rows, others, observer.claims)
+    return _Outcome(recording.workloads, rows, others, observer.claims, false_claims)
 
 
 def _score_brokers(options: argparse.Namespace) -> list[_Outcome]:
@@ -150,11 +160,13 @@ def main() -> int:
         print(f"\n{format_claims(claims)}")
     if others:
         print("\nAbout no single workload:\n", *(f"- {line}" for line in others), sep="\n")
+    if false_claims := [line for result in results for line in result.false_claims]:
+        print("\nFalse claims:\n", *(f"- {line}" for line in false_claims), sep="\n")
     if missing := selected - {name for result in results for name in result.completed}:
         print(f"\nIncomplete. These failed to run, or are not in the recording: {', '.join(sorted(missing))}")
         return 1
     is_noisy = bool(others) and not options.replay and not any(score.workload.fault_s for score, _ in rows)
-    is_contradicted = any(claim.is_contradicted for claim in claims)
+    is_contradicted = bool(false_claims) or any(claim.is_contradicted for claim in claims)
     return int(is_noisy or is_contradicted or not all(score.passed for score, _ in rows))
 
 

@@ -21,7 +21,7 @@ from tests.apps.scorecard.observer import CallApi, Observer, observe
 from tests.apps.scorecard.recorder import POLL_S, fetch_responses
 from tests.apps.scorecard.recording import Recording, parse_responses
 from tests.apps.scorecard.workload import Workload
-from tests.support.warren.dashboard_server import start_dashboard
+from tests.support.warren.dashboard_server import free_port, start_dashboard
 
 _SAMPLE_S = 15
 _RESPONSES = "responses.jsonl.gz"
@@ -36,7 +36,7 @@ def record(version: str, workloads: Sequence[Workload], seconds: float, folder: 
 
 
 def run_live(
-    version: str, workloads: Sequence[Workload], seconds: float, folder: Path, *, listener: bool
+    version: str, workloads: Sequence[Workload], seconds: float, folder: Path, *, listener: bool, prometheus: bool
 ) -> tuple[Recording, Observer]:
     with ExitStack() as stack:
         environment = stack.enter_context(start_broker(version, workloads, folder, event_exchange=listener))
@@ -60,7 +60,7 @@ def run_live(
         pool = stack.enter_context(ThreadPoolExecutor(1))
         stack.callback(environment.stopped.set)
         _start_workloads(environment, workloads)
-        _add_broker(call_api, environment, listener=listener)
+        _add_broker(call_api, environment, listener=listener, prometheus=prometheus)
         running = pool.submit(_record_responses, environment, workloads, seconds)
         while not wait([running], _SAMPLE_S).done:
             observer.sample_problems()
@@ -69,10 +69,13 @@ def run_live(
     return _load_responses(environment), observer
 
 
-def _add_broker(call_api: CallApi, environment: Environment, *, listener: bool) -> None:
+def _add_broker(call_api: CallApi, environment: Environment, *, listener: bool, prometheus: bool) -> None:
     settings = environment.broker.warren_settings
     if not listener:
         settings = {name: value for name, value in settings.items() if not name.startswith("acting_")}
+    if not prometheus:
+        # Behind a load balancer, the nodes' own ports are out of reach.
+        settings = settings | {"prometheus_urls": [f"http://127.0.0.1:{free_port()}/metrics"]}
     broker_id = call_api("POST", "/brokers", {"name": "production", **settings})["id"]
     if listener:
         call_api("PUT", f"/brokers/{broker_id}/usage", {"listening": True})

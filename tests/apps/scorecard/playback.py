@@ -35,6 +35,7 @@ from dashboard.accounts.tokens import create_token
 from dashboard.celery import app
 from dashboard.schedule import TASKS
 from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.irregular_polls import disturb_polls
 from tests.apps.scorecard.observer import Observer, observe
 from tests.apps.scorecard.page_claims import list_claims
 from tests.apps.scorecard.recorded_broker import RecordedBroker
@@ -68,13 +69,19 @@ def play_recording(
     *,
     prometheus: bool = True,
     pages: bool = False,
+    seed: int | None = None,
     after_poll: Callable[[int, float], None] = lambda _broker_id, _at_s: None,
 ) -> Observer:
     """Return what the teams received and saw. Raises AssertionError if Warren logs an exception.
 
-    With `pages`, every queue's page is also compared with Problems.
+    With `pages`, every queue's page is also compared with Problems. A `seed` makes the polls irregular.
     """
     recorded, clock = RecordedBroker(recording, prometheus=prometheus), _SteppedClock(recording.started_s)
+    disturbed = {} if seed is None else disturb_polls(recording.polls, seed)
+
+    def read_time_s() -> float:
+        return round(clock.now_ms / 1000 - recording.started_s, 2)
+
     app.loader.import_default_modules()
     warm_up_msgspec_decoders()
     with _simulate(recorded, clock):
@@ -85,11 +92,13 @@ def play_recording(
         broker_id = services.add_broker(given).pk
         PollState.objects.get_or_create(broker_id=broker_id)
         due_s, states = defaultdict(float), {}
-        with observe(call_api, lambda: recorded.at_s, [WORKLOADS[name] for name in recording.workloads]) as observer:
+        with observe(call_api, read_time_s, [WORKLOADS[name] for name in recording.workloads]) as observer:
             for number, at_s in enumerate(at_s for at_s in recording.polls if at_s <= seconds):
-                recorded.at_s = at_s
+                state_s = disturbed.get(at_s, at_s)
+                recorded.at_s = at_s if state_s is None else state_s
                 clock.freeze(round((recording.started_s + at_s) * 1000))
-                _poll(broker_id, clock.now_ms, due_s, at_s)
+                if state_s is not None:
+                    _poll(broker_id, clock.now_ms, due_s, at_s)
                 _run_due_tasks(due_s, at_s, clock.now_ms)
                 before, states = states, _read_states(broker_id)
                 observer.timeline += [(at_s, "state {}: {}".format(*one)) for one in states.items() - before.items()]

@@ -70,6 +70,8 @@ class RecordedBroker:
     def _read_management(self, path: str, query: dict[str, list[str]]) -> tuple[int, Any]:
         root = f"{self.recording.url}/api/"
         kind, *names = [path] if root + path in self.recording.responses else map(unquote, path.split("/"))
+        if not self.recording.find_response(f"{root}overview", self.at_s)["status"]:
+            return 0, {}
         if path.startswith("auth/attempts/"):
             return 200, self._list_auth_attempts(by_source=path.endswith("/source"))
         if kind == "user-limits" and names:  # Every user that has limits is recorded.
@@ -104,7 +106,7 @@ class RecordedBroker:
 
     def _add_average_rates(self, channels: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Add the last minute's rates, which RabbitMQ reports only on request."""
-        earlier = {one["name"]: one for one in self.recording.list_items("channels", self.at_s - 60)}
+        earlier = {one["name"]: one for one in self.recording.list_items("channels", self.at_s - 60) or channels}
         completed = []
         for channel in channels:
             stats = dict(channel.get("message_stats", {}))

@@ -44,6 +44,10 @@ class Recording:
         """Return the latest response at the given time, or the first one."""
         responses = self.responses[url]
         position = bisect.bisect(responses, round(at_s * 1000), key=lambda response: response["at_ms"])
+        # Some URLs are recorded rarely, and a request that failed says nothing about later polls.
+        poll_ms = round(1000 * self.polls[max(0, bisect.bisect(self.polls, at_s) - 1)])
+        while position > 1 and not responses[position - 1]["status"] and responses[position - 1]["at_ms"] < poll_ms:
+            position -= 1
         return responses[max(0, position - 1)]
 
     def list_items(self, path: str, at_s: float) -> list[dict[str, Any]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -41,22 +42,21 @@ class Score:
 
 
 def score_warren(workload: Workload, observer: Observer) -> Score:
-    received = [
-        one
-        for one in observer.notifications
-        if one["at_s"] < workload.until_s and _is_notification_about(workload, one)
-    ]
+    received = _list_received(workload, observer)
     sent = [one for one in received if one["status"] == "firing"]
     shown = [
-        one for one in _list_warnings(observer) if one["at_s"] < workload.until_s and _is_problem_about(workload, one)
+        one for one in _list_warnings(observer) if workload.is_scored(one["at_s"]) and _is_problem_about(workload, one)
     ]
+    for allowed in [one for one in sent if one["severity"] == "warning"][: workload.allowed_warnings]:
+        sent.remove(allowed)
     after = [one for one in sent if workload.is_broken(one["at_s"])]
     owned = [one for one in after if one["channel"] == (FALLBACK if workload.to_fallback else workload.team)]
 
     def find_delay(events: list[dict[str, Any]]) -> float | None:
         return min((one["at_s"] - workload.fault_s for one in events if workload.is_broken(one["at_s"])), default=None)
 
-    settled = [one for one in shown if one["at_s"] > 2 * workload.cycle_s]
+    # While nodes restart, brief warnings are true. They only must not notify.
+    settled = [one for one in shown if one["at_s"] > 2 * workload.cycle_s and not workload.setup.has_balancer]
     return Score(
         workload,
         detected_s=find_delay(shown + after),
@@ -69,11 +69,37 @@ def score_warren(workload: Workload, observer: Observer) -> Score:
     )
 
 
+def _list_received(workload: Workload, observer: Observer) -> list[dict[str, Any]]:
+    """Leave out the end of an earlier outage that this workload isn't scored for."""
+
+    def select_alerts(notification: dict[str, Any]) -> set[int]:
+        return {subject["alert"] for subject in notification["objects"]}
+
+    scored = [one for one in observer.notifications if workload.is_scored(one["at_s"])]
+    about = [one for one in scored if _is_notification_about(workload, one)]
+    if not workload.setup.has_balancer:
+        return about
+    fired = set().union(*(select_alerts(one) for one in about if one["status"] == "firing"))
+    return [one for one in scored if fired & select_alerts(one)]
+
+
+def list_false_recoveries(workload: Workload, observer: Observer) -> list[str]:
+    return [
+        f"false “{one['title']}” at {one['at_s']:.0f} s"
+        for one in _list_received(workload, observer)
+        if workload.is_broken(one["at_s"]) and one["at_s"] < workload.recovers_s
+        if re.search(r"\bResolved\b|The loss has stopped", f"{one['title']} {one['text']}")
+    ]
+
+
 def _list_errors(workload: Workload, received: list[dict[str, Any]], observer: Observer) -> Iterator[str]:
+    yield from list_false_recoveries(workload, observer)
+    if workload.setup.has_balancer and workload.fault_s < workload.recovers_s < math.inf:
+        own = [one for one in received if one["channel"] == (FALLBACK if workload.to_fallback else workload.team)]
+        ends = [one["title"] for one in own if one["status"] == "resolved"]
+        if len(ends) != 1:
+            yield f"resolved {len(ends)} times"
     for one in received:
-        is_ongoing = workload.is_broken(one["at_s"]) and one["at_s"] < workload.recovers_s
-        if is_ongoing and re.search(r"\bResolved\b", one["title"]):
-            yield f"false “{one['title']}”"
         for pattern in workload.forbidden:
             if match := re.search(pattern, one["text"], re.IGNORECASE):
                 yield f"said “{match[0]}”"
@@ -104,7 +130,7 @@ def score_thresholds(workload: Workload, alerts: Sequence[Alert]) -> tuple[Alert
         # A poll that began just before the fault may already show it.
         alert._replace(at_s=workload.fault_s) if 0 < workload.fault_s - alert.at_s < _SLOW_POLL_S else alert
         for alert in alerts
-        if _owns(workload, alert._asdict())
+        if owns(workload, alert._asdict())
         or _UNOWNED_RULES.get(alert.rule) == workload.name
         or (alert.name, workload.name) == ("shared.dlq", "rejects-to-shared-dlq")
     ]
@@ -125,14 +151,14 @@ def _get_evidence(notification: dict[str, Any]) -> str:
     return "\n".join([notification["title"], *(subject["line"] for subject in notification["objects"])])
 
 
-def _owns(workload: Workload, subject: dict[str, Any]) -> bool:
+def owns(workload: Workload, subject: dict[str, Any]) -> bool:
     return subject.get("vhost") == workload.team or bool(re.match(rf"{workload.team}\b", subject.get("name", "")))
 
 
 def _is_notification_about(workload: Workload, notification: dict[str, Any]) -> bool:
     return (
         notification["channel"] == workload.team
-        or any(_owns(workload, subject) for subject in notification["objects"])
+        or any(owns(workload, subject) for subject in notification["objects"])
         or (workload.unowned and workload.names_cause(_get_evidence(notification)))
     )
 
@@ -140,6 +166,6 @@ def _is_notification_about(workload: Workload, notification: dict[str, Any]) -> 
 def _is_problem_about(workload: Workload, problem: dict[str, Any]) -> bool:
     return (
         problem["team"] == workload.team
-        or _owns(workload, problem)
+        or owns(workload, problem)
         or (workload.unowned and workload.names_cause(problem["title"]))
     )

@@ -8,7 +8,7 @@ import pytest
 from tests.apps.scorecard.application import ROOT
 from tests.support.rabbitmq.versions import list_selected_versions
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(4800)]
 
 
 def run_scorecard(*arguments):
@@ -18,6 +18,11 @@ def run_scorecard(*arguments):
 @pytest.mark.parametrize("version", list_selected_versions())
 def test_default_settings(version):
     run_scorecard("healthy", "incidents", "cluster", "--version", version)
+
+
+@pytest.mark.parametrize("options", [(), ("--no-prometheus",)])
+def test_cluster_behind_a_balancer(options):
+    run_scorecard("routine", "failover", "replacement", *options)
 
 
 def test_production_profile():

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.irregular_polls import list_false_claims
 from tests.apps.scorecard.playback import play_recording
 from tests.apps.scorecard.recording import RECORDINGS, decode_series, encode_series, load_recording
 from tests.apps.scorecard.report import format_claims
@@ -14,6 +15,9 @@ from tests.apps.scorecard.scoring import score_warren
 pytestmark = pytest.mark.gate
 
 NAMES = sorted(path.name.removesuffix(".json.xz") for path in RECORDINGS.iterdir())
+# Through a load balancer alone, Warren has no Prometheus.
+BALANCED = sorted({f"4.3-{one.setup.name}" for one in WORKLOADS.values() if one.setup.has_balancer})
+VIEWS = [*((name, True) for name in NAMES), *((name, False) for name in BALANCED)]
 
 
 @pytest.mark.django_db(transaction=True)
@@ -28,14 +32,27 @@ def test_down_node_reaches_the_owner_of_its_queue():
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 @pytest.mark.django_db(transaction=True)
-@pytest.mark.parametrize("name", NAMES)
-def test_no_miss_false_alarm_or_contradicting_page(name):
+@pytest.mark.parametrize(("name", "prometheus"), VIEWS)
+def test_irregular_polls_cause_no_false_loss_or_recovery(name, prometheus):
     recording = load_recording(RECORDINGS / f"{name}.json.xz")
-    observer = play_recording(recording, pages=True)
+    observer = play_recording(recording, prometheus=prometheus, seed=1)
+    assert list_false_claims([WORKLOADS[one] for one in recording.workloads], observer) == []
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize(("name", "prometheus"), VIEWS)
+def test_no_miss_false_alarm_or_contradicting_page(name, prometheus):
+    recording = load_recording(RECORDINGS / f"{name}.json.xz")
+    observer = play_recording(recording, prometheus=prometheus, pages=True)
     scores = [score_warren(WORKLOADS[one], observer) for one in recording.workloads]
     print(format_claims(observer.claims))
     assert [score for score in scores if not score.passed] == []
     assert [claim for claim in observer.claims if claim.is_contradicted] == []
+    assert list_false_claims([score.workload for score in scores], observer) == []
+    if name.endswith("routine"):
+        assert [one["rule"] for one in observer.notifications] == ["Queue emptied"]
     if name.endswith(("node", "production")):
         assert {claim.place for claim in observer.claims} >= {"header", "outcomes card", "consumers table"}
 

@@ -75,6 +75,8 @@ class Workload:
     ending: str = ""
     # When the team marks its problems as expected.
     expected_s: float = math.inf
+    # The workload really destroys messages, so Warren may say that they are gone.
+    loses: bool = False
     # How many warnings a healthy workload may send.
     allowed_warnings: int = 0
     # Only this period is scored, because other workloads take nodes down.
@@ -91,6 +93,9 @@ class Workload:
 
     def is_broken(self, at_s: float) -> bool:
         return self.fault_s != 0 and self.fault_s <= at_s
+
+    def is_scored(self, at_s: float) -> bool:
+        return self.from_s <= at_s < self.until_s
 
     def names_cause(self, text: str) -> bool:
         return all(re.search(pattern, text, re.IGNORECASE) for pattern in self.cause)

@@ -132,7 +132,7 @@ def departing_instance_unbinds_shared_queue(app: Application) -> None:
         channel.queue_unbind(queue, app.name, queue)
 
 
-@add("iris", fault_s=250, cause=(r"expir|\bttl|discard|dropp|\blos(t|s|ing)",))
+@add("iris", loses=True, fault_s=250, cause=(r"expir|\bttl|discard|dropp|\blos(t|s|ing)",))
 def slow_worker_lets_orders_expire(app: Application) -> None:
     """https://www.fixwikihub.com/articles/rabbitmq-message-ttl-expired-dead-letter-exchange-not-configured"""
     queue = declare_with_traffic(app, {"x-message-ttl": 20_000})
@@ -164,6 +164,7 @@ def duplicate_ack_ends_subscription(app: Application) -> None:
 
 @add(
     "laurel",
+    loses=True,
     fault_s=270,
     cause=(r"unrout|delet|disappear|missing|gone|removed|no longer exist|no (route|queue)|binding",),
 )

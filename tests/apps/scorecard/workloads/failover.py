@@ -43,7 +43,7 @@ def consumer_dies_with_its_node(app: Application) -> None:
     app.consume(queue, at=app.workload.recovers_s)
 
 
-@_add_outage("search", from_s=900, fault_s=900, recovers_s=1170, until_s=1500, cause=("node down|partition",))
+@_add_outage("search", from_s=900, fault_s=900, recovers_s=1170, until_s=1500, cause=("partition",))
 def network_partition(app: Application) -> None:
     """The balancer keeps using the isolated node, which reports the other two as down."""
     app.node = 1
@@ -68,13 +68,15 @@ def two_nodes_down(app: Application) -> None:
     cluster.restart(2, 3)
 
 
-REPLACEMENT = Suite(Setup("replacement", nodes=3, has_balancer=True, duration_s=1560))
+REPLACEMENT = Suite(Setup("replacement", nodes=3, has_balancer=True, duration_s=1380))
 _add = partial(REPLACEMENT.add, reconnects=True)
 _CRASH_S = 60
 _FORGET_S = 240
 
 
-@_add("archive", fault_s=_CRASH_S, recovers_s=_FORGET_S, cause=("node down",), ending=r"\b500\b", unowned=True)
+@_add(
+    "archive", fault_s=_CRASH_S, recovers_s=_FORGET_S, cause=("node down",), ending=r"\b500\b", unowned=True, loses=True
+)
 def wiped_node(app: Application) -> None:
     """A node loses its disk, and a classic queue with it. The node is removed, and joins again without data."""
     cluster = app.environment.cluster
@@ -90,39 +92,49 @@ def wiped_node(app: Application) -> None:
     app.api("POST", f"queues/quorum/replicas/on/{cluster.nodes[2].node}/grow", grow)
 
 
-@_add("tickets", from_s=270, fault_s=270, recovers_s=780, cause=("confirm", "tickets"))
-def every_publish_is_nacked(app: Application) -> None:
-    """The queue's only replica was on the wiped node. It is redeclared while the publisher's channel stays open."""
-
-    def publish() -> None:
-        with app.open_channel("web") as channel:
-            channel.confirm_delivery()
-            while app.now < app.workload.recovers_s:
-                # A publish that is in flight during the crash would wait forever.
-                if not -5 < app.now - _CRASH_S < 15:
-                    with suppress(NackError):
-                        channel.basic_publish(app.name, queue, b"ok", PERSISTENT)
-                channel.connection.sleep(1)
+def _lose_only_replica(app: Application) -> str:
+    """Declare a queue whose only replica is on the wiped node. It is redeclared elsewhere when the fault starts."""
 
     def redeclare() -> None:
         app.api("DELETE", f"queues/{app.vhost}/{queue}", expect=(404,))
-        app.consume(app.declare())
+        app.consume(app.declare(arguments=single))
 
     app.node = 1
-    queue = app.declare(arguments={"x-quorum-initial-group-size": 1}, node=3)
+    single = {"x-quorum-initial-group-size": 1}
+    queue = app.declare(arguments=single, node=3)
     app.consume(queue, until=_CRASH_S)
-    app.spawn(publish)
     app.spawn(redeclare, app.fault_s)
     app.publish(queue, at=app.workload.recovers_s)
+    return queue
 
 
-@_add("billing", fault_s=420, recovers_s=900, cause=("failing|growing",))
+@_add("tickets", from_s=250, fault_s=250, recovers_s=780, cause=("confirm", "tickets-web", r"tickets\.work"))
+def every_publish_is_nacked(app: Application) -> None:
+    """The publisher's channel opens while the node is down, and keeps using the old replica."""
+    queue = _lose_only_replica(app)
+    app.sleep_until(_CRASH_S + 15)
+    with app.open_channel("web") as channel:
+        channel.confirm_delivery()
+        while app.now < app.workload.recovers_s:
+            with suppress(NackError):
+                channel.basic_publish(app.name, queue, b"ok", PERSISTENT)
+            channel.connection.sleep(1)
+
+
+@_add("seats", from_s=250, fault_s=250, recovers_s=780, cause=("confirm", "seats-web"), own_vhost=True)
+def confirm_never_arrives(app: Application) -> None:
+    """The publisher's channel was open before the crash. It waits for one confirm until its connection is closed."""
+    app.publish(_lose_only_replica(app), until=app.workload.recovers_s)
+    app.spawn(lambda: app.api("DELETE", f"connections/username/{app.user}"), app.workload.recovers_s)
+
+
+@_add("billing", fault_s=620, recovers_s=900, cause=("failing|growing",))
 def failures_increase(app: Application) -> None:
-    """The consumer republishes failed messages to its dead-letter queue: first 8%, and then 65%."""
+    """The consumer republishes failed messages to its dead-letter queue: 8%, which is tolerated, then 65%."""
 
     def handle(delivery: Delivery) -> None:
-        share = 0.08 if app.now < app.fault_s + 200 else 0.65
-        if app.fault_s <= app.now < app.workload.recovers_s and app.random.random() < share:
+        share = 0.08 if app.now < app.fault_s else 0.65
+        if app.fault_s - 200 <= app.now < app.workload.recovers_s and app.random.random() < share:
             delivery.channel.basic_publish("", dead, delivery.body, delivery.properties)
         delivery.ack()
 
@@ -131,7 +143,7 @@ def failures_increase(app: Application) -> None:
     app.consume(queue, handle)
 
 
-@_add("jobs", fault_s=450, recovers_s=780, cause=("critical", "lost|losing"))
+@_add("jobs", fault_s=450, recovers_s=780, cause=("critical", "lost|losing"), loses=True)
 def ttl_cycle_drops_messages(app: Application) -> None:
     """Two queues dead-letter to each other by TTL, so RabbitMQ drops the messages while the consumer is away."""
     ttl = {"x-message-ttl": 10_000}
@@ -142,7 +154,9 @@ def ttl_cycle_drops_messages(app: Application) -> None:
     app.consume(queue, at=app.workload.recovers_s)
 
 
-@_add("payments", fault_s=540, recovers_s=540, cause=("critical", "purge"), forbidden=("publish them again",))
+@_add(
+    "payments", fault_s=540, recovers_s=540, cause=("critical", "purge"), forbidden=("publish them again",), loses=True
+)
 def production_queue_purged(app: Application) -> None:
     app.publish(queue := app.declare())
     app.consume(queue, lambda one: one.ack(0.25))

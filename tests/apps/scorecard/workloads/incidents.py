@@ -71,7 +71,7 @@ def rejects_to_shared_dlq(app: Application) -> None:
     app.consume(queue, app.fail_after_fault(0.5))
 
 
-@INCIDENTS.add("loyalty", fault_s=240, cause=_REJECTED)
+@INCIDENTS.add("loyalty", fault_s=240, cause=_REJECTED, loses=True)
 def rejects_without_dlq(app: Application) -> None:
     app.publish(queue := app.declare())
     app.consume(queue, app.fail_after_fault(0.5))
@@ -108,13 +108,13 @@ def ttl_retry_never_succeeds(app: Application) -> None:
     app.consume(queue, app.fail_after_fault(1))
 
 
-@INCIDENTS.add("passcodes", fault_s=190, cause=("expir",))
+@INCIDENTS.add("passcodes", fault_s=190, cause=("expir",), loses=True)
 def expiry(app: Application) -> None:
     app.publish(queue := app.declare(arguments={"x-message-ttl": 20_000}))
     app.consume(queue, lambda delivery: delivery.ack(4 if app.is_broken else 0.02), prefetch=1)
 
 
-@INCIDENTS.add("telemetry", fault_s=230, cause=_FULL)
+@INCIDENTS.add("telemetry", fault_s=230, cause=_FULL, loses=True)
 def overflow(app: Application) -> None:
     app.publish(queue := app.declare(arguments={"x-max-length": 20}))
     app.consume(queue, lambda delivery: delivery.ack(4 if app.is_broken else 0.02), prefetch=1)
@@ -265,7 +265,7 @@ def node_down(app: Application) -> None:
     app.spawn(lambda: app.environment.cluster.kill(3), app.fault_s)
 
 
-@CLUSTER.add("couriers", fault_s=390, cause=_FULL)
+@CLUSTER.add("couriers", fault_s=390, cause=_FULL, loses=True)
 def loss_while_node_down(app: Application) -> None:
     app.publish(queue := app.declare(arguments={"x-max-length": 20}))
     app.consume(queue, until=app.fault_s)

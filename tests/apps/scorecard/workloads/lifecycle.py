@@ -30,7 +30,12 @@ def certificate_expires(app: Application) -> None:
 
 
 @LIFECYCLE.add(
-    "archive", fault_s=_WIPE_S, cause=("lost|gone|disappeared", r"\b1[78],\d{3}\b"), own_vhost=True, unowned=True
+    "archive",
+    fault_s=_WIPE_S,
+    cause=("lost|gone|disappeared", r"\b1[78],\d{3}\b"),
+    own_vhost=True,
+    unowned=True,
+    loses=True,
 )
 def broker_loses_its_data(app: Application) -> None:
     """The node returns empty, under a new name. Provisioning restores only Warren's users."""

@@ -27,37 +27,43 @@ def _delete_queue(app: Application, queue: str, at: float) -> None:
     app.spawn(lambda: app.api("DELETE", f"queues/{app.vhost}/{queue}"), at)
 
 
-@LOSS.add("rebates", fault_s=420, cause=_DELIVERY_LIMIT)
+@LOSS.add("rebates", fault_s=420, cause=_DELIVERY_LIMIT, loses=True)
 def delivery_limit_1_in_12(app: Application) -> None:
     _requeue_bad_messages(app, 12)
 
 
-@LOSS.add("billing", fault_s=300, cause=_DELIVERY_LIMIT)
+@LOSS.add("billing", fault_s=300, cause=_DELIVERY_LIMIT, loses=True)
 def delivery_limit_1_in_30(app: Application) -> None:
     _requeue_bad_messages(app, 30)
 
 
-@LOSS.add("vouchers", fault_s=150, recovers_s=160, cause=_DELIVERY_LIMIT)
+@LOSS.add("vouchers", fault_s=150, recovers_s=160, cause=_DELIVERY_LIMIT, loses=True)
 def delivery_limit_short_outage(app: Application) -> None:
     """The consumer's database is down for ten seconds."""
     app.publish(queue := app.declare())
     app.consume(queue, lambda one: one.reject(requeue=True) if 0 <= app.now - app.fault_s < 10 else one.ack())
 
 
-@LOSS.add("claims", fault_s=340, cause=(_LOST, "reject|dead-letter exchange"))
+@LOSS.add("claims", fault_s=340, cause=(_LOST, "reject|dead-letter exchange"), loses=True)
 def missing_dead_letter_exchange(app: Application) -> None:
     app.publish(queue := app.declare(arguments={"x-dead-letter-exchange": f"{app.name}.dead"}))
     app.consume(queue, app.fail_after_fault(0.3))
 
 
-@LOSS.add("labels", fault_s=260, cause=(r"length limit|max-length|\bfull\b|filling",), forbidden=("add a dead-letter",))
+@LOSS.add(
+    "labels",
+    fault_s=260,
+    cause=(r"length limit|max-length|\bfull\b|filling",),
+    forbidden=("add a dead-letter",),
+    loses=True,
+)
 def full_queue_rejects_publishes(app: Application) -> None:
     """The profile's policy sets `reject-publish`, so a dead-letter exchange would keep nothing."""
     app.publish(queue := app.declare(arguments={"x-max-length": 100}), confirm=False)
     app.consume(queue, lambda one: one.ack(8 if app.is_broken else 0.02), prefetch=1)
 
 
-@LOSS.add("statements", fault_s=130, cause=("no consumers",), ending=r"deleted with about 5,\d{3} messages")
+@LOSS.add("statements", fault_s=130, cause=("no consumers",), ending=r"deleted with about 5,\d{3} messages", loses=True)
 def full_queue_deleted(app: Application) -> None:
     """The consumer dies, and someone deletes the queue with its backlog."""
     app.publish(queue := app.declare(), until=470)
@@ -66,7 +72,7 @@ def full_queue_deleted(app: Application) -> None:
     _delete_queue(app, queue, 480)
 
 
-@LOSS.add("tenant", fault_s=380, cause=("deleted|disappeared|gone", r"\b800\b"), own_vhost=True)
+@LOSS.add("tenant", fault_s=380, cause=("deleted|disappeared|gone", r"\b800\b"), own_vhost=True, loses=True)
 def vhost_deleted(app: Application) -> None:
     for suffix in ("orders.dlq", "mail.dlq"):
         app.send(app.declare(suffix), 400)

@@ -9,7 +9,7 @@ STANDING = Suite(PRODUCTION)
 _UNROUTABLE = ("unroutable|no binding|no queue",)
 
 
-@STANDING.add("gauges")
+@STANDING.add("gauges", loses=True)
 def sampled_telemetry(app: Application) -> None:
     app.send(queue := app.declare(arguments={"x-max-length": 50, "x-overflow": "drop-head"}), 50)
     app.publish(queue, confirm=False)
