@@ -117,10 +117,7 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
             if not is_delivered and not _may_be_uncounted(frames[first:], last - first, queue.slot):
                 backlog = f"The backlog of about {_format_count(known.max() - known[fall[1]])}"
                 cause = "expired or been purged" if own.ttl_s < math.inf else "been purged"
-                yield (
-                    end,
-                    (f"{backlog} is gone, but Warren didn’t see it delivered. It may have {cause}."),
-                )
+                yield end, f"{backlog} is gone, but Warren didn’t see it delivered. It may have {cause}."
 
 
 def _find_fall(depths: Floats) -> tuple[int, int] | None:

@@ -121,3 +121,17 @@ def test_purge_of_a_busy_queue_outlasts_a_rolling_restart(shop, clock):
         rejoin(shop, clock)
         assert not shop.run(3, work).findings
     assert [(one.title, one.severity) for one in shop.run(2, work).findings] == [("Queue emptied", "critical")]
+
+
+def test_cleanup_during_a_rolling_restart_is_no_wipe(shop, clock):
+    for name in "abc":
+        shop.declare(name, age_s=0)
+    shop.run(2)
+    shop.uptime_s = 0
+    rejoin(shop, clock)
+    for name in "abc":
+        shop.delete(name)
+    shop.run(4)
+    shop.other_nodes[0].figures["uptime"] = 5
+    PollState.objects.update(definitions_ms=clock.now_ms + 60_000)
+    assert not shop.run(4).findings

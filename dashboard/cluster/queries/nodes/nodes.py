@@ -133,7 +133,7 @@ def _check_partitions(nodes: Sequence[NodeHealth]) -> HealthCheckRow:
             "critical", "Cluster partitioned", f"Nodes that lost contact with others: {', '.join(apart)}."
         )
     if any(node.running == 0 for node in nodes):
-        return HealthCheckRow("unknown", "Possible network partition", "A node that is cut off is reported as down.")
+        return HealthCheckRow("unknown", "Partitions unknown", "A node that is cut off is reported as down.")
     return HealthCheckRow("ok", "No network partition")
 
 

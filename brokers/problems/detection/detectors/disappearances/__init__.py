@@ -252,7 +252,10 @@ def _find_wipe(context: Context, cluster: ClusterHistory, state: State) -> list[
     """Return an event if most durable queues are gone after a restart, even if they were empty."""
     restart = state.restart
     snapshot = context.snapshot
-    if restart is None or snapshot.at_ms - restart.noticed_ms < MINUTE_MS or not cluster.confirms_deletions:
+    if restart is None or snapshot.at_ms - restart.noticed_ms < MINUTE_MS:
+        return []
+    # A node that stayed up rules out a wipe. By the end of a rolling restart, there would be no such node.
+    if not cluster.confirms_deletions and not _list_nodes_up_since(snapshot, restart.seen_ms - BEAT_MS):
         return []
     state.restart = None
     if not _looks_wiped(context, state, restart.seen_ms):
