@@ -76,7 +76,7 @@ def test_page_and_api_need_the_whole_broker(db, broker):
     row = register_test_broker(broker)
     pk = row.pk
     viewer, tenant = make_user("viewer", Role.VIEWER), make_user("tenant", (Role.VIEWER, row, "shop"))
-    [node] = make_api_client(viewer).get(f"/brokers/{pk}/restart-check").json()["nodes"]
+    [node] = make_api_client(viewer).get(f"/brokers/{pk}/restart-check")["nodes"]
     assert node["verdict"] == "unsafe"
     card = f"/brokers/{pk}/cluster/restart-check"
     assert "This is the only node" in signed_in(viewer).get(card, {"name": node["name"]}).text
@@ -84,7 +84,7 @@ def test_page_and_api_need_the_whole_broker(db, broker):
     assert signed_in(viewer).get(refresh).status_code == 204
     BrokerEvent.objects.create(broker=row, at_ms=1, kind="node_down")
     assert signed_in(viewer).get(refresh).status_code == 200
-    assert make_api_client(tenant).get(f"/brokers/{pk}/restart-check").status_code == 403
+    assert signed_in(tenant).get(f"/api/v1/brokers/{pk}/restart-check").status_code == 403
     assert signed_in(tenant).get(card).status_code == 403
 
 

@@ -17,7 +17,13 @@ def passes(workload, *notifications, problems=()):
 
 def notify(workload, delay_s, line="Stalled", **fields):
     objects = [{"vhost": "shop", "name": f"{workload.team}.work", "line": line}]
-    payload = {"status": "firing", "title": "Warning", "text": "Restart stalled consumers.", "objects": objects}
+    payload = {
+        "severity": "warning",
+        "status": "firing",
+        "title": "Warning",
+        "text": "Restart stalled consumers.",
+        "objects": objects,
+    }
     return payload | {"channel": workload.team, "at_s": workload.fault_s + delay_s} | fields
 
 
@@ -56,10 +62,18 @@ def test_healthy_workload_may_only_warn_during_two_cycles():
 
 def test_threshold_fires_once_after_an_unbroken_minute():
     depths = {0: 101, 30: 100, 60: 101, 90: 101, 120: 101, 150: 101}
-    responses = {f"/api/{path}": [{"at_ms": 0, "status": 200}] for path in ("channels", "connections", "nodes")}
+    responses = {
+        f"/api/{path}": [{"at_ms": 0, "severity": "warning", "status": 200}]
+        for path in ("channels", "connections", "nodes")
+    }
     responses["/api/queues"] = [
-        {"at_ms": at_s * 1000, "status": 200, "items": {"q": {"vhost": "shop", "name": "q", "messages_ready": ready}}}
+        {
+            "at_ms": at_s * 1000,
+            "severity": "warning",
+            "status": 200,
+            "items": {"q": {"vhost": "shop", "name": "q", "messages_ready": ready}},
+        }
         for at_s, ready in depths.items()
     ]
-    responses["/api/queues"][3] = {"at_ms": 90_000, "status": 0}
+    responses["/api/queues"][3] = {"at_ms": 90_000, "severity": "warning", "status": 0}
     assert evaluate_thresholds(Recording("", 0, [], list(depths), responses), 100) == [Alert("depth", "shop", "q", 120)]
