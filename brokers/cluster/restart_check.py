@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, has_majority, read_replicas
+from brokers.core import clock
 from brokers.core.text.wording import format_quantity
+from brokers.findings.health.loss_evidence import REJOINS
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node, Queue
 from brokers.registry.details import QueueDetail
@@ -39,18 +44,35 @@ class RestartCheck:
     queues: Sequence[HostedQueue]
 
 
-def check_restarts(api: Management, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
+def check_restarts(broker_id: int, api: Management, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
     """Return each node's verdict. Raises BrokerError."""
     is_small = (api.fetch_overview().totals.queues or 0) <= _MAX_QUEUES_WITH_STATISTICS
     listed = api.list_queues(columns=_COLUMNS) if is_small else api.list_queue_definitions()
     empty_vhosts = {vhost.name for vhost in api.list_vhosts()} - {queue.vhost for queue in listed}
     hidden = next((name for name in sorted(empty_vhosts) if not api.can_access_vhost(name)), None)
     # The nodes come last, so that a failure during the slower requests counts.
-    return judge_restarts(api.list_nodes(), listed, hidden, allow_unreplicated=allow_unreplicated)
+    nodes = api.list_nodes()
+    return judge_restarts(nodes, listed, hidden, _list_recently_away(broker_id), allow_unreplicated=allow_unreplicated)
+
+
+def _list_recently_away(broker_id: int) -> set[str]:
+    """Return the nodes that recent polls found down or returning. An uptime doesn't show a healed partition."""
+    since_ms = clock.now_ms() - _CATCH_UP_MS
+    away = set()
+    if (snapshot := get_latest_snapshot(broker_id)) and snapshot.at_ms >= since_ms:
+        table = snapshot.table(Kind.NODE)
+        away = {node.name for node in table.objects if table.get_value(node.slot, "running") == 0}
+    events = BrokerEvent.objects.filter(broker_id=broker_id, kind__in=REJOINS, at_ms__gte=since_ms)
+    return away.union(events.values_list("node", flat=True))
 
 
 def judge_restarts(
-    nodes: Sequence[Node], listed: Sequence[Queue], hidden_vhost: str | None = None, *, allow_unreplicated: bool = False
+    nodes: Sequence[Node],
+    listed: Sequence[Queue],
+    hidden_vhost: str | None = None,
+    recently_away: Collection[str] = (),
+    *,
+    allow_unreplicated: bool = False,
 ) -> list[RestartCheck]:
     queues = sorted(HostedQueue(one.vhost, one.name, read_replicas(one)) for one in listed if not _is_temporary(one))
     # A replicated queue that would stop is the surprise.
@@ -65,7 +87,7 @@ def judge_restarts(
             verdict, reason = RestartVerdict.DOWN, "The node is stopped, or the other nodes can’t reach it."
         elif harm := _describe_harm(len(nodes), len(down), blocking):
             verdict, reason = RestartVerdict.UNSAFE, harm + _describe_offline(blocking, (down | drained) - {node.name})
-        elif doubt := _describe_doubt(node, nodes, queues, hidden_vhost):
+        elif doubt := _describe_doubt(nodes, queues, hidden_vhost) or _describe_catch_up(node, nodes, recently_away):
             verdict, reason = RestartVerdict.UNKNOWN, doubt
         else:
             verdict, reason = RestartVerdict.SAFE, _describe_safety(nodes, listed, node, stopping)
@@ -113,16 +135,21 @@ def _describe_safety(
     return reason
 
 
-def _describe_doubt(node: Node, nodes: Sequence[Node], queues: Sequence[HostedQueue], hidden_vhost: str | None) -> str:
+def _describe_doubt(nodes: Sequence[Node], queues: Sequence[HostedQueue], hidden_vhost: str | None) -> str:
     if hidden_vhost is not None:
         return f"The monitoring user can’t read the queues of vhost {hidden_vhost}. Grant it permissions there."
     if any(one.partitions for one in nodes):
         return "The cluster is partitioned."
     if unplaced := sum(not queue.replicas.members for queue in queues):
         return f"RabbitMQ doesn’t report the replicas of {format_quantity(unplaced, 'queue')}. Check again shortly."
+    return ""
+
+
+def _describe_catch_up(node: Node, nodes: Sequence[Node], recently_away: Collection[str]) -> str:
     # A node reports its uptime a few seconds after it starts, or never if statistics are disabled.
     has_uptimes = any(one.uptime for one in nodes)
-    for other in nodes if has_uptimes else ():
-        if other is not node and other.running and (other.uptime or 0) < _CATCH_UP_MS:
-            return f"{other.name} has just started, and its replicas may be catching up. Check again in a minute."
+    for other in nodes:
+        has_just_started = has_uptimes and (other.uptime or 0) < _CATCH_UP_MS
+        if other is not node and other.running and (has_just_started or other.name in recently_away):
+            return f"{other.name} has just returned, and its replicas may be catching up. Check again in a minute."
     return ""

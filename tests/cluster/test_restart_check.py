@@ -61,6 +61,10 @@ def test_verdicts(nodes, queue, verdicts):
     assert [check.verdict for check in judge_restarts(nodes, [queue])] == verdicts.split()
 
 
+def test_others_wait_for_a_node_that_was_cut_off():
+    assert [check.verdict for check in judge_restarts(NODES, [QUORUM], None, {"c"})] == ["unknown", "unknown", "safe"]
+
+
 def test_unreadable_vhost_is_never_safe():
     assert {check.verdict for check in judge_restarts(NODES, [QUORUM], "payments")} == {"unknown"}
 

@@ -32,8 +32,8 @@ _NOTICE_MS = 60_000
 # A node that rejoins a cluster adds its old depths to the current ones for two minutes (measured on 4.3).
 _REJOIN_MS = 140_000
 # A node that was frozen reports an old uptime, which looks like a restart.
-_REJOINS = ("node_up", "node_restarted", "partition_healed")
-_NODE_EVENTS = (*_REJOINS, "node_down", "node_joined", "node_left", "partition")
+REJOINS = ("node_up", "node_restarted", "partition_healed")
+_NODE_EVENTS = (*REJOINS, "node_down", "node_joined", "node_left", "partition")
 # Polls are regular if the last few are at most three intervals apart, or this far.
 _REGULAR_MS = 30_000
 
@@ -52,7 +52,7 @@ class ClusterHistory:
         events = BrokerEvent.objects.filter(broker_id=snapshot.broker_id, kind__in=_NODE_EVENTS, at_ms__range=period)
         is_cluster = len(snapshot.table(Kind.NODE).slots) > 1
         return [
-            (at_ms - _NOTICE_MS, at_ms + (_REJOIN_MS if is_cluster and kind in _REJOINS else _NOTICE_MS))
+            (at_ms - _NOTICE_MS, at_ms + (_REJOIN_MS if is_cluster and kind in REJOINS else _NOTICE_MS))
             for at_ms, kind in events.values_list("at_ms", "kind")
         ]
 

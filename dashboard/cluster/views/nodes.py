@@ -85,6 +85,7 @@ def restart_check_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the card with the verdict of each node, or of the named one."""
     context = _build_base_context(request, broker_id)
     name = request.GET.get("name")
+    context["shown"] = "" if name else 10
     # A verdict is out of date as soon as a poll finds that a node has changed.
     events = BrokerEvent.objects.filter(broker_id=broker_id).order_by("-at_ms")
     seen = str(events.values_list("at_ms", flat=True).first() or 0)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from brokers.cluster.probe.flow import Step
+from brokers.cluster.probe.last_round import HOLDS_MS, get_latest_probe_results
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
+from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.problem import Code
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detector import Context, Detector, Result
@@ -20,7 +23,17 @@ _FAILED = Finding(
 
 
 def _detect(context: Context) -> Result:
-    return Result([_FAILED] if context.snapshot.table(Kind.BROKER).get_value(0, "probe_failed") == 1 else [])
+    has_failed = context.snapshot.table(Kind.BROKER).get_value(0, "probe_failed") == 1
+    return Result([_FAILED] if has_failed and not _is_maintenance(context) else [])
+
+
+def _is_maintenance(context: Context) -> bool:
+    """Return whether messages flow, and drained or newly started nodes explain the refused connections."""
+    rounds = get_latest_probe_results(context.broker.pk, context.now_ms)
+    failed = [one.failed for one in rounds if one.failed]
+    nodes = analyze_snapshot(context.snapshot).nodes
+    away = sum(node.is_in_planned_maintenance(context.now_ms) or 1000 * node.uptime < HOLDS_MS for node in nodes)
+    return set(failed) == {Step.CONNECT} and len(failed) <= min(away, len(rounds) - 1)
 
 
 DETECTOR = Detector(name="flow_probe", label="Flow probe check", detect=_detect)

@@ -67,7 +67,7 @@ def fetch_cluster_page(broker: Broker) -> ClusterPage:
 
 def fetch_restart_checks(broker: Broker, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
     """Raises BrokerError or DecryptionError."""
-    return check_restarts(_create_management_api_client(broker), allow_unreplicated=allow_unreplicated)
+    return check_restarts(broker.pk, _create_management_api_client(broker), allow_unreplicated=allow_unreplicated)
 
 
 def fetch_node_page(broker: Broker, name: str) -> NodePage | None:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from brokers.cluster.readiness.releases import is_out_of_support
+from brokers.core.severity import Severity
 from brokers.core.text import formats
+from brokers.findings.current import get_current_findings
+from brokers.findings.finding import Finding
 from brokers.findings.health.nodes import NodeHealth, detect_leader_imbalance, get_severity_for_resource_usage
+from brokers.findings.health.problem import Code
 from brokers.rabbitmq.versions import parse_major_minor_version
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
@@ -26,9 +30,12 @@ class HealthCheckRow:
 def build_node_table_cells(facts: VisibleBrokerState) -> Cells:
     """Return the node table's values for live updates, keyed by `n.<broker ID>.<node ID>.<field>`."""
     cells: Cells = {}
+    outages = _find_outages(facts)
     for node in facts.nodes:
         key = f"n.{facts.id}.{node.slot}"
-        cells[f"{key}.state"] = _build_state_cell(node) if facts.has_fresh_data else Cell(text="Unknown", state="stale")
+        cells[f"{key}.state"] = (
+            _build_state_cell(node, outages) if facts.has_fresh_data else Cell(text="Unknown", state="stale")
+        )
         cells[f"{key}.memory"] = _build_usage_cell(node.memory_share, node.memory_used, node.memory_limit)
         cells[f"{key}.disk"] = _build_disk_cell(node)
         cells[f"{key}.fd"] = cell_builders.build_usage_cell(
@@ -46,8 +53,20 @@ def build_node_table_cells(facts: VisibleBrokerState) -> Cells:
 _NOT_REPORTED = "The node does not report this value."
 
 
-def _build_state_cell(node: NodeHealth) -> Cell:
-    if node.running == 0:
+def _find_outages(facts: VisibleBrokerState) -> dict[str, Finding]:
+    """Return the problems of the nodes that are down, so that this page agrees with Problems."""
+    if all(node.running != 0 for node in facts.nodes):
+        return {}
+    return {one.name: one for one in get_current_findings(facts.id).findings if one.code == Code.NODE_DOWN}
+
+
+def _build_state_cell(node: NodeHealth, outages: Mapping[str, Finding]) -> Cell:
+    outage = outages.get(node.name)
+    if outage and outage.is_cut_off:
+        return Cell(text="Cut off", state="critical")
+    if node.running == 0 and any(one.is_cut_off for one in outages.values()):
+        return Cell(text="Unknown", state="unknown")  # The node that is cut off responded to the last poll.
+    if node.running == 0 and not (outage and outage.severity is Severity.NOTICE):
         return Cell(text="Down", state="critical")
     if node.memory_alarm == 1:
         return Cell(text="Memory alarm", state="critical")
@@ -91,10 +110,11 @@ def build_health_check_rows(facts: VisibleBrokerState) -> list[HealthCheckRow]:
     nodes = facts.nodes
     if not nodes:
         return []
+    outages = _find_outages(facts)
     return [
         _check_alarms(nodes),
-        _check_all_nodes_are_running(nodes),
-        _check_partitions(nodes),
+        _check_all_nodes_are_running(nodes, outages),
+        _check_partitions(nodes, outages),
         _check_versions(nodes),
         *_check_queue_leader_balance(nodes),
     ]
@@ -112,11 +132,13 @@ def _check_alarms(nodes: Sequence[NodeHealth]) -> HealthCheckRow:
     return HealthCheckRow("ok", "No memory or disk alarms")
 
 
-def _check_all_nodes_are_running(nodes: Sequence[NodeHealth]) -> HealthCheckRow:
+def _check_all_nodes_are_running(nodes: Sequence[NodeHealth], outages: Mapping[str, Finding]) -> HealthCheckRow:
     down = [node.short for node in nodes if node.running == 0]
     running = sum(node.running == 1 for node in nodes)
     if down:
-        return HealthCheckRow("critical", f"{running} of {len(nodes)} nodes running", f"Down: {', '.join(down)}.")
+        is_planned = [one.severity for one in outages.values()] == [Severity.NOTICE] * len(down)
+        state, label = ("warning", "In maintenance") if is_planned else ("critical", "Down")
+        return HealthCheckRow(state, f"{running} of {len(nodes)} nodes running", f"{label}: {', '.join(down)}.")
     if len(nodes) == 1:
         return HealthCheckRow("ok", "Node running", "This broker has one node, so there is no failover.")
     if running < len(nodes):
@@ -126,8 +148,9 @@ def _check_all_nodes_are_running(nodes: Sequence[NodeHealth]) -> HealthCheckRow:
     return HealthCheckRow("ok", f"All {len(nodes)} nodes running")
 
 
-def _check_partitions(nodes: Sequence[NodeHealth]) -> HealthCheckRow:
-    apart = [node.short for node in nodes if node.partitions]
+def _check_partitions(nodes: Sequence[NodeHealth], outages: Mapping[str, Finding]) -> HealthCheckRow:
+    cut_off = {name for name, outage in outages.items() if outage.is_cut_off}
+    apart = [node.short for node in nodes if node.partitions or node.name in cut_off]
     if apart:
         return HealthCheckRow(
             "critical", "Cluster partitioned", f"Nodes that lost contact with others: {', '.join(apart)}."

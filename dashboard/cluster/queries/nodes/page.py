@@ -153,10 +153,11 @@ def build_broker_page(
             build_quiet_cell(problems, facts.id, vhost.name),
         )
     target = TimelineTarget(broker_id, kind=Kind.BROKER)
+    nodes = sorted(facts.nodes, key=lambda node: node.name)
     return BrokerPage(
         facts=facts,
         stale=facts.is_polling_behind,
-        nodes=tuple(NodeRow(f"n.{facts.id}.{node.slot}", node.name, node.rabbitmq_version) for node in facts.nodes),
+        nodes=tuple(NodeRow(f"n.{facts.id}.{node.slot}", node.name, node.rabbitmq_version) for node in nodes),
         vhosts=tuple(_build_vhost_row(facts, vhost, by_vhost.get(vhost.name, [])) for vhost in shown),
         more_vhosts=len(vhosts) - len(shown),
         health=tuple(build_health_check_rows(facts)) if facts.has_fresh_data else (),
