@@ -17,7 +17,7 @@ Origin = Expectation.Origin
 MARKED_BY = "Marked as expected by "
 # A fault has already proved to be lasting or serious when it reopens.
 _REOPENED_DELAY_MS = 30_000
-_QUESTION = "Is this expected? It began before the broker was added."
+_QUESTION = "Is this expected? It began before or just after the broker was added."
 
 
 def apply_expectations(expectations: Expectations, findings: Iterable[Finding]) -> list[Finding]:

@@ -46,7 +46,7 @@ class Occurrence(models.Model):
     source = models.CharField(max_length=12, choices=Source.choices)
     severity = models.CharField(max_length=10)
     title = models.TextField()
-    # Only for events, and for sources other than health checks and alerts.
+    # Only for events, and for sources other than health checks and alerts. For failing work, `detail` is its total.
     # `links` are pairs of a label and a URL, starting with the fix.
     detail = models.TextField(blank=True, default="")
     links = models.JSONField(default=list, blank=True)

@@ -9,10 +9,12 @@ from itertools import islice
 from typing import NamedTuple
 
 from brokers.core.severity import RANKS, Severity
+from brokers.core.text.wording import format_quantity
 from brokers.findings.current import get_current_findings, invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
 from brokers.findings.expectations import MARKED_BY, describe_ending
 from brokers.findings.faults import ProblemIdentity
+from brokers.findings.health.problem import Code
 from brokers.findings.models import TRACKING_RECORD, DetectorRecord, Occurrence, Source
 from brokers.jobs.periodic.parts import run_part
 from brokers.problems.detection.runner import load_records
@@ -117,6 +119,8 @@ class _Tracker:
         elif problem.finding and not verdict and row.ending.startswith(MARKED_BY):
             # The mark was undone, or the fault has exceeded it.
             self._change(row, ending="")
+        if (total := _describe_total(problem)) not in {"", row.detail}:
+            self._change(row, detail=total)
         text = _get_stored_text(problem)
         shown = (problem.severity, problem.title, text.get("detail"))
         has_new_text = text and shown != (row.severity, row.title, row.detail)
@@ -178,6 +182,15 @@ def _get_expected_ending(problem: Problem, row: _Row) -> str:
     if verdict is None or problem.notifying or (verdict.is_question and row.severity == Severity.NOTICE):
         return ""
     return describe_ending(verdict)
+
+
+def _describe_total(problem: Problem) -> str:
+    """Return the count that a resolved problem's page shows. It has two digits, so that it is rarely rewritten."""
+    finding = problem.finding
+    if not (finding and finding.messages and finding.code in {Code.FAILING, Code.DEAD_LETTERS_GROW}):
+        return ""
+    count = round(finding.messages, 2 - len(str(finding.messages)))
+    return f"About {format_quantity(count, 'message')} failed." if finding.severity is not Severity.NOTICE else ""
 
 
 def _get_stored_text(problem: Problem) -> dict[str, object]:

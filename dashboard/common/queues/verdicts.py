@@ -161,7 +161,7 @@ def _build_badge(finding: _Summary) -> Badge:
     if finding.is_expected:
         return Badge("idle", f"{finding.title} (expected)", "This is marked as expected.")
     if finding.is_question:
-        return Badge("notice", finding.title, "This began before the broker was added.")
+        return Badge("notice", finding.title, "This began before or just after the broker was added.")
     if finding.code in _MEASURED_STATES:
         return STATE_BADGES[_MEASURED_STATES[finding.code]]
     return Badge(finding.severity.value, finding.title, STATE_BADGES[finding.state].says, finding.severity.value)

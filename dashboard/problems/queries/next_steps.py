@@ -34,9 +34,9 @@ def list_next_steps(rights: Rights, row: ProblemRow) -> tuple[tuple[str, str], .
 
 def _build_dead_letter_links(rights: Rights, row: ProblemRow) -> dict[str, str]:
     fault = row.problem.fault
-    if row.ended_ms or not rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost):
+    if not rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost):
         return {}
-    if not row.exception:
+    if row.ended_ms or not row.exception:
         queue = _find_dead_letter_queue(row)
         return {"Open dead letters": build_dead_letters_url(fault.broker_id, fault.vhost, queue)} if queue else {}
     scan = row.failures[0].scan

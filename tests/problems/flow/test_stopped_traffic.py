@@ -108,6 +108,7 @@ LOOK_ALIKES = {
     "read permission": lambda shop: change_access(shop, "permissions", "web", after=PERMISSIONS | {"read": ""}),
     "another topic": lambda shop: change_access(shop, "topic_permissions", "web", exchange="x", after={"write": ""}),
     "refused subscriber": lambda shop: observe(shop, "bi", UsageOperation.REFUSED, name="events", detail="queue.bind"),
+    "Warren's own replay": lambda shop: observe(shop, "ops", UsageOperation.REFUSED, client="Warren: replay"),
     "no listing since": lambda shop: (
         change_access(shop, "permissions", "web"),
         CoveredPeriod.objects.create(broker=shop.broker, source="polling", from_ms=0, to_ms=shop.clock.now_ms),
@@ -132,6 +133,14 @@ def test_the_event_is_named(shop, text):
 def test_healthy_stops_are_quiet(shop, name):
     LOOK_ALIKES[name](shop)
     assert not stop(shop, 330)
+
+
+def test_publishers_get_time_to_resume_after_a_partition(shop):
+    BrokerEvent.objects.create(broker=shop.broker, kind="node_down", at_ms=shop.clock.now_ms + 20_000)
+    assert not stop(shop, 150)
+    BrokerEvent.objects.create(broker=shop.broker, kind="node_up", at_ms=shop.clock.now_ms)
+    assert not shop.run(60)
+    assert "went down" in shop.run(180)["loyalty"]
 
 
 def test_a_policy_that_hides_an_alternate_exchange_is_named(shop):
