@@ -77,7 +77,8 @@ class Archiver:
         self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
         self._info = info
         self._hold = hold
-        self._classify = classify or load_redelivery_tracker(broker, vhost, queue).classify
+        is_quorum = info.facts.queue_type == "quorum"
+        self._classify = classify or load_redelivery_tracker(broker, vhost, queue, is_quorum=is_quorum).classify
         self._ttl_ms = ttl_ms
         self._content_reader = load_content_reader(queue)
         self._free_bytes = space.require_archive_space()

@@ -18,8 +18,9 @@ from brokers.rabbitmq.amqp.channel import Channel
 MAX_PREFETCH = 65_535
 # Before this version, a quorum queue's channel crashes if a reused tag that holds messages receives another.
 REUSES_TAGS = (3, 13)
-# A paused consumer's urgent acks wait at most this long, or until this many are due.
-_ACK_WITHIN_S, _ACK_BATCH = 5.0, 200
+# A paused consumer's acks wait at most this long, or until this many are due. A reconnect redelivers their messages.
+_ACK_WITHIN_S = 1.0
+_ACK_BATCH = 200
 
 
 @dataclass(slots=True)
@@ -76,10 +77,6 @@ class ConsumerChannel:
         """Whether the caller has acknowledged or kept every delivered message."""
         return len(self.due) + len(self.held) >= self.unacknowledged
 
-    def would_defer(self, count: int) -> bool:
-        """Return whether `count` more acks would have to wait, because they would invite unwanted deliveries."""
-        return self.parked is not None or len(self.due) + count > self.acks_allowed
-
     def subscribe(self, window: int, count: int, *, can_reuse_tag: bool) -> None:
         """Request `count` more messages, `window` at a time. The channel's earlier messages must be settled.
 
@@ -104,19 +101,17 @@ class ConsumerChannel:
         # RabbitMQ requeues in the alphabetical order of the tags.
         self.tag = channel.consume(self.queue, tag=b"warren-%08d" % self.generation)
 
-    def acknowledge(self, tags: list[int], *, is_urgent: bool) -> None:
+    def acknowledge(self, tags: list[int]) -> None:
         self.due.extend(tags)
-        if is_urgent:
-            self.ack_by = min(self.ack_by, clock.monotonic() + _ACK_WITHIN_S)
+        self.ack_by = min(self.ack_by, clock.monotonic() + _ACK_WITHIN_S)
         if self.parked is None:
             self._send_deferred_acks()
         else:
             self.send_acks_if_needed()
 
     def send_acks_if_needed(self) -> None:
-        """Send a paused consumer's acks once no more will follow, or urgent ones can't wait any longer."""
-        is_batch_full = self.ack_by < math.inf and len(self.due) >= _ACK_BATCH
-        if self.is_settled or is_batch_full or clock.monotonic() >= self.ack_by:
+        """Send a paused consumer's acks once no more will follow, or they can't wait any longer."""
+        if self.is_settled or len(self.due) >= _ACK_BATCH or clock.monotonic() >= self.ack_by:
             self.send_acks_and_resubscribe()
 
     def cancel_and_send_acks(self) -> None:

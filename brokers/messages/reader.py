@@ -117,13 +117,9 @@ class Reader:
             self._stop_consumer(consumer)
         return consumer, came
 
-    def acknowledge(self, consumer: ConsumerChannel, tags: list[int], *, is_urgent: bool = True) -> None:
-        """Acknowledge messages by delivery tag. The acks may be deferred to avoid extra deliveries.
-
-        Pass `is_urgent=False` if the messages would be recognized after a crash. A paused consumer then sends the acks
-        only when all its messages are settled.
-        """
-        consumer.acknowledge(tags, is_urgent=is_urgent)
+    def acknowledge(self, consumer: ConsumerChannel, tags: list[int]) -> None:
+        """Acknowledge messages by delivery tag. The acks may be deferred to avoid extra deliveries."""
+        consumer.acknowledge(tags)
 
     def keep_unacked(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
         """Keep messages unacknowledged so that they can be requeued later."""

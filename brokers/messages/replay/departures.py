@@ -10,9 +10,12 @@ with the same content.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import reduce
+from operator import or_
 from typing import Final
 
 from django.db.models import Q
@@ -26,6 +29,7 @@ from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.replay.state import load_state
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
@@ -38,6 +42,11 @@ _MAY_BE_IN_ARCHIVE: Final = "This message may already be in the archive."
 _WAS_IN_ARCHIVE: Final = "This message may have been archived before."
 # A classic queue writes its acks in batches of about 2,048.
 _MAX_LOST_ACKS: Final = 20_000
+# It also writes them when it goes idle, so older acks are taken to be on disk.
+_UNWRITTEN_MS: Final = 10 * clock.MINUTE_MS
+_STOPS: Final = ("unreachable", "downtime", "node_down", "node_restarted")
+_MAX_STOPS: Final = 20
+_Period = tuple[int, int]
 # In these states, the archive no longer has the content and no replay has sent it.
 _CONTENT_LOST: Final = (Place.PUT_BACK, Place.DISCARDED)
 
@@ -103,13 +112,22 @@ class RedeliveryTracker:
 
 
 def load_redelivery_tracker(
-    broker: Broker, vhost: str, queue: str, job_id: int = 0, *, counted_ms: int | None = None, only_own: bool = False
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    job_id: int = 0,
+    *,
+    counted_ms: int | None = None,
+    only_own: bool = False,
+    is_quorum: bool = False,
+    has_grown: bool = True,
 ) -> RedeliveryTracker:
     """Build a tracker that recognizes messages already replayed or archived from a queue.
 
     - `job_id` is the ID of the current replay.
     - `counted_ms` is the Unix time in milliseconds at which that replay measured the queue's length.
     - If `only_own` is true, only that replay's messages are tracked.
+    - `has_grown` is whether the queue is longer than at `counted_ms`.
     """
     departed = RedeliveryTracker()
     restarted_ms = fetch_last_restart_ms(broker)
@@ -119,12 +137,16 @@ def load_redelivery_tracker(
         restarted_ms = 0
     # Messages restored by a later restart are not part of the count, whichever replay sent them.
     later = counted_ms is not None and (restarted_ms is None or restarted_ms >= counted_ms)
+    # Acks are written in order. A crash that lost an earlier job's acks has also restored all of this job's messages.
+    until_ms = math.inf if has_grown or counted_ms is None else counted_ms
+    periods = [] if is_quorum else _list_lossy_periods(broker, restarted_ms, until_ms)
     for job in jobs:
         if job.params.get("undo_of") and job.counts.get("put_back"):
             _forget_messages_put_back(departed, job)
         if job.params.get("inbox") or (only_own and job.pk != job_id):
             continue  # messages sent through the archive are tracked by their archive rows
-        for line in _iter_redeliverable_messages(job, restarted_ms):
+        own_periods = [(0, clock.now_ms() if restarted_ms is None else restarted_ms)]
+        for line in _iter_redeliverable_messages(job, own_periods if job.pk == job_id else periods):
             departed.add_possible_redelivery(
                 line.entry.digest, _COMES_AGAIN if later or job.pk == job_id else _build_already_sent_result(job)
             )
@@ -132,7 +154,7 @@ def load_redelivery_tracker(
         departed.standing[line.entry.digest].append(line)
     if not only_own:
         departed.doubted = load_possibly_sent_messages(broker, vhost, queue, job_id)
-        for digest, verdict in _classify_archived_messages(broker, vhost, queue, restarted_ms, later=later):
+        for digest, verdict in _classify_archived_messages(broker, vhost, queue, periods, later=later):
             departed.add_possible_redelivery(digest, verdict)
     return departed
 
@@ -155,7 +177,7 @@ def load_recent_departures(
             _forget_messages_put_back(departed, job)
         elif not job.params.get("inbox"):
             has_read_queue = True
-            for line in _iter_redeliverable_messages(job, restarted_ms):
+            for line in _iter_redeliverable_messages(job, [(0, restarted_ms)]):
                 departed.add_possible_redelivery(line.entry.digest, _build_already_sent_result(job))
     if has_read_queue:
         departed.doubted = load_possibly_sent_messages(broker, vhost, queue)
@@ -212,27 +234,39 @@ def fetch_last_restart_ms(broker: Broker) -> int | None:
     return clock.now_ms() - min(uptimes) if uptimes and len(uptimes) == len(nodes) else None
 
 
-def _iter_redeliverable_messages(job: Job, restarted_ms: int | None) -> Iterator[LoggedMessage]:
+def _list_lossy_periods(broker: Broker, restarted_ms: int | None, until_ms: float) -> list[_Period]:
+    """Return the periods whose acks reached the broker, but may not have reached its disk before a crash."""
+    if restarted_ms == 0:
+        return []
+    last_ms = clock.now_ms() if restarted_ms is None else restarted_ms
+    # A node can have stopped long before it started again, and more than once.
+    stops = BrokerEvent.objects.filter(broker=broker, kind__in=_STOPS, at_ms__lt=last_ms).order_by("-at_ms")
+    times = [last_ms, *stops.values_list("at_ms", flat=True)[:_MAX_STOPS]]
+    return [(at_ms - _UNWRITTEN_MS, at_ms) for at_ms in times if at_ms < until_ms]
+
+
+def _match_periods(field: str, periods: Sequence[_Period]) -> Q:
+    return reduce(or_, (Q((f"{field}__range", period)) for period in periods), Q(pk__in=()))
+
+
+def _iter_redeliverable_messages(job: Job, periods: Sequence[_Period]) -> Iterator[LoggedMessage]:
     """Yield a replay's messages that the broker may redeliver because their acks may have been lost."""
-    batches = Q()
-    if restarted_ms is not None:
-        batches = Q(settled_ms__lte=restarted_ms)
-        first_unacked = load_state(job.progress).first_unacked_batch
-        if first_unacked is not None:
-            batches |= Q(number__gte=first_unacked)
+    batches = _match_periods("settled_ms", periods)
+    first_unacked = load_state(job.progress).first_unacked_batch
+    if first_unacked is not None:
+        batches |= Q(number__gte=first_unacked)
     return ledger.iter_logged_messages(job.pk, ledger.LEFT, batches)
 
 
 def _classify_archived_messages(
-    broker: Broker, vhost: str, queue: str, restarted_ms: int | None, *, later: bool
+    broker: Broker, vhost: str, queue: str, periods: Sequence[_Period], *, later: bool
 ) -> Iterator[tuple[bytes, RedeliveryCheckResult]]:
     """Yield (digest, earlier outcome) for each archived message that the broker may redeliver.
 
     Pass `later=True` if the broker may have restarted since the current replay began.
     """
     rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue).exclude(place=Place.COPY)
-    if restarted_ms is not None:
-        rows = rows.filter(Q(acknowledged=False) | Q(archived_ms__lte=restarted_ms))
+    rows = rows.filter(Q(acknowledged=False) | _match_periods("archived_ms", periods))
     for digest, place in rows.values_list("digest", "place").iterator():
         yield bytes(digest), _classify_archived_message(place, later=later)
 

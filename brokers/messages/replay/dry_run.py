@@ -95,7 +95,8 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
             Delivery(0, message.redelivered, raw.exchange, raw.routing_key, raw.properties, raw.body),
         )
 
-    with _open_forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue)) as forecast:
+    departed = load_redelivery_tracker(broker, spec.vhost, spec.queue, is_quorum=facts.queue_type == "quorum")
+    with _open_forecast(spec, broker, where, departed) as forecast:
         peek = peeking.peek_queue(
             broker,
             spec.vhost,

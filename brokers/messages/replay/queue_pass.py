@@ -139,9 +139,10 @@ class QueueReplayAttempt(ReplayAttempt):
         """Run one pass, and return whether the replay is complete."""
         self._pass_began_ms = clock.now_ms()
         self._were_all_nodes_up = fetch_last_restart_ms(self.source) is not None
-        departed = self._load_redelivery_tracker()
+        live, _ = fetch_queue_counts(reading, source.queue)
+        departed = self._load_redelivery_tracker(source, live)
         redeliveries = departed.max_redeliveries
-        self._count_messages_and_start_monitor(source, reading, redeliveries)
+        self._count_messages_and_start_monitor(source, reading, live, redeliveries)
         plan = self._plan_pass()
 
         same_broker_connection = publishing if self.target == self.source else None
@@ -172,7 +173,7 @@ class QueueReplayAttempt(ReplayAttempt):
         self._account_for_unread_messages(source, reading, plan, mover)
         return True
 
-    def _load_redelivery_tracker(self) -> RedeliveryTracker:
+    def _load_redelivery_tracker(self, source: QueueSource, ready: int | None) -> RedeliveryTracker:
         """Call this before the first pass counts the queue."""
         spec = self.spec
         job = self.running.job
@@ -180,7 +181,14 @@ class QueueReplayAttempt(ReplayAttempt):
         if self._state.ready_at_start is not None:
             counted_ms = self._state.counted_ms or job.started_ms
         return load_redelivery_tracker(
-            self.source, spec.vhost, spec.queue, job.pk, counted_ms=counted_ms, only_own=spec.settles is not None
+            self.source,
+            spec.vhost,
+            spec.queue,
+            job.pk,
+            counted_ms=counted_ms,
+            only_own=spec.settles is not None,
+            is_quorum=source.info.facts.queue_type == "quorum",
+            has_grown=ready is None or ready > (self._state.ready_at_start or 0),
         )
 
     def _plan_pass(self) -> PassPlan:
@@ -313,10 +321,11 @@ class QueueReplayAttempt(ReplayAttempt):
         with edit_state(self.running) as state:
             state.first_unacked_batch = ledger.get_next_batch_number(self.running.job.pk)
 
-    def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection, redeliveries: int) -> None:
+    def _count_messages_and_start_monitor(
+        self, source: QueueSource, reading: Connection, live: int | None, redeliveries: int
+    ) -> None:
         """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
         running, spec = self.running, self.spec
-        live, _ = fetch_queue_counts(reading, source.queue)
         ready = (source.info.facts.ready or 0) if live is None else live
         if self._state.ready_at_start is None:
             with edit_state(running, durable=True) as state:
@@ -371,6 +380,8 @@ class QueueReplayAttempt(ReplayAttempt):
             # A broker that has just started has no statistics yet, which doesn't mean that the queue is empty.
             unknown = record.messages is None and self._broke_at > self._began_at
             if not unknown and (record.messages or 0) <= source.kept:
+                # No broken connection is holding messages.
+                self._record_that_broker_received_acks()
                 return False
             report_stall(self.running, "The queue has messages but is not delivering them.")
             self._sleep_with_heartbeats(_ASKED_AGAIN_AFTER_S, reading)

@@ -10,7 +10,7 @@ from brokers.core import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.errors import ReplayError
-from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
+from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
 from brokers.messages.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
@@ -204,9 +204,7 @@ class QueueSource:
             if incoming.consumer is not None:
                 consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.raw.tag)
         for consumer, tags in consumers.values():
-            # After a crash, a sent message is recognized by its ID. Without one, it would be in doubt.
-            can_wait = consumer.would_defer(len(tags)) and all(has_message_id(each.raw) for each in messages)
-            self.reader.acknowledge(consumer, tags, is_urgent=not can_wait)
+            self.reader.acknowledge(consumer, tags)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
         """Keep messages unacked so that they can be requeued later.

@@ -11,6 +11,7 @@ from brokers.messages.replay import ledger
 from brokers.messages.replay.departures import RedeliveryCheckResult, load_redelivery_tracker
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from tests.support.builders import make_broker
@@ -79,12 +80,29 @@ def test_message_without_the_redelivered_flag_is_treated_as_new(source):
     )
 
 
-@pytest.mark.parametrize(("restarted_ms", "outcome"), [(1, None), (2**62, MessageOutcome.SENT_BEFORE), (None, 12)])
-def test_acked_message_counts_as_duplicate_only_after_broker_restart(source, monkeypatch, restarted_ms, outcome):
+@pytest.mark.parametrize(
+    ("minutes", "options", "outcome"),
+    [
+        (-1, {}, None),
+        (1, {}, MessageOutcome.SENT_BEFORE),
+        (None, {}, MessageOutcome.SENT_BEFORE),
+        (13, {}, None),
+        (1, {"is_quorum": True}, None),
+        (1, {"counted_ms": 1, "has_grown": False}, None),
+    ],
+)
+def test_only_a_classic_queue_loses_acks_just_before_a_restart(source, monkeypatch, minutes, options, outcome):
     record_replay(source, [MessageOutcome.SENT], heard=1)
-    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: restarted_ms)
-    assert load_redelivery_tracker(source, "/", "dead").classify(build_message(), b"a").outcome == outcome
-    assert now_ms() < 2**62
+    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: minutes and now_ms() + 60_000 * minutes)
+    assert load_redelivery_tracker(source, "/", "dead", **options).classify(build_message(), b"a").outcome == outcome
+
+
+def test_acks_before_a_long_outage_can_be_lost(source, monkeypatch):
+    record_replay(source, [MessageOutcome.SENT], heard=1)
+    BrokerEvent.objects.create(broker=source, kind="unreachable", at_ms=now_ms() + 10_000)
+    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: now_ms() + 86_400_000)
+    verdict = load_redelivery_tracker(source, "/", "dead").classify(build_message(), b"a")
+    assert verdict.outcome is MessageOutcome.SENT_BEFORE
 
 
 def test_message_that_another_replay_may_have_sent_is_skipped(source):

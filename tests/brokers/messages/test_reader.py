@@ -72,13 +72,12 @@ def test_paused_consumer_collects_its_acks_and_receives_no_more_messages(broker,
                 consumer = came[0]
                 tags += [message.tag for message in came[1]]
         reader.keep_unacked(consumer, tags[:80])
-        for batch, is_urgent, due_later in [(tags[80:100], False, 20), (tags[100:140], True, 0)]:
-            reader.acknowledge(consumer, batch, is_urgent=is_urgent)
-            assert consumer.due[-1] == batch[-1]
-            clock.advance(6)
-            reader.maintain()
-            assert len(consumer.due) == due_later
-        reader.acknowledge(consumer, tags[140:], is_urgent=False)
+        reader.acknowledge(consumer, tags[80:140])
+        assert consumer.due == tags[80:140]
+        clock.advance(1)
+        reader.maintain()
+        assert consumer.due == []
+        reader.acknowledge(consumer, tags[140:])
         assert (consumer.parked is not None, consumer.due) == (True, [])
         assert connection.channel().fetch_queue_counts(b"dead") == (100, 1)
         assert reader.held_count == 80
