@@ -14,7 +14,6 @@ from brokers.findings.health.problem import Code
 from brokers.findings.levels import format_level, suggest_upper_level
 
 Origin = Expectation.Origin
-MARKED_BY = "Marked as expected by "
 # A fault has already proved to be lasting or serious when it reopens.
 _REOPENED_DELAY_MS = 30_000
 _QUESTION = "Is this expected? It began before or just after the broker was added."
@@ -38,7 +37,7 @@ def _apply(row: Expectation, finding: Finding) -> Finding:
         delay_ms = _REOPENED_DELAY_MS if finding.delay_ms is None else finding.delay_ms
         return replace(finding, detail=detail, since_ms=since_ms, delay_ms=delay_ms, is_reopened=True)
     is_question = row.origin == Origin.QUESTION
-    note = _QUESTION if is_question else f"{MARKED_BY}{describe_author(row)}."
+    note = _QUESTION if is_question else f"Marked as expected by {describe_author(row)}."
     verdict = Verdict(expectation_id=row.pk, is_question=is_question, severity=finding.severity, note=note)
     return replace(
         finding,

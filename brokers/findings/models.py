@@ -64,6 +64,8 @@ class Occurrence(models.Model):
     ended_ms = models.BigIntegerField(null=True)
     # What ended the problem, such as "The queue was deleted." Empty if it recovered.
     ending = models.TextField(blank=True, default="", db_default="")
+    # `ending` records that a user marked the fault as expected, while an alert keeps the problem open.
+    is_marked = models.BooleanField(default=False, db_default=False)
     # See `Finding.is_event`.
     is_event = models.BooleanField(default=False, db_default=False)
     acknowledged_ms = models.BigIntegerField(null=True)

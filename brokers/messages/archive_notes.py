@@ -37,7 +37,7 @@ class Doubt(TextChoices):
         return cls.OTHER
 
 
-# Releases up to 1.1 store only the note. The first match applies.
+# Archive rows up to 1.1 and ledgers up to 1.2 have only the note. The first match applies.
 _FORMER_NOTES: Final = {
     "Possibly already sent: a restored backup": Doubt.RESTORED,
     "Possible duplicate: an identical message was archived": Doubt.ARCHIVED_BEFORE,

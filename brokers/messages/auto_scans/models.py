@@ -85,6 +85,7 @@ class AutoScanQueue(models.Model):
     # Why the queue is not scanned, and what would change that.
     reason = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")
+    reason_code = models.CharField(max_length=20, blank=True, default="", db_default="")
     # When an automatic scan last held the queue's messages, and when a user's action last needed them.
     held_ms = models.BigIntegerField(default=0)
     needed_ms = models.BigIntegerField(default=0)
@@ -136,6 +137,7 @@ class CollectedQueue(models.Model):
     # Why collecting has stopped, and what would change that.
     reason = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")
+    reason_code = models.CharField(max_length=20, blank=True, default="", db_default="")
     # A user's action needs the queue until this time.
     needed_until_ms = models.BigIntegerField(default=0)
     # The lease of the job that is reading the queue.

@@ -18,6 +18,7 @@ from brokers.messages import facts, queue_lock
 from brokers.messages.archive_storage import read_delivery_count
 from brokers.messages.auto_scans import budget, give_way, safety
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
+from brokers.messages.auto_scans.safety import NO_OBSTACLE
 from brokers.messages.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
@@ -58,7 +59,7 @@ def read_whole_queue(running: RunningJob, broker: Broker, each: Callable[[Peeked
     outcome: dict[str, Any] = {"fingerprint": ""}
     try:
         report = read.run()
-        outcome = {"reason": "", "remedy": "", "has_qualified": True}
+        outcome = {**NO_OBSTACLE._asdict(), "has_qualified": True}
     except _UnsafeError as error:
         outcome = error.obstacle._asdict()
         raise StopJob(Reason.CANCELLED) from error

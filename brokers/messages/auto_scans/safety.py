@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Final, NamedTuple
 
 from brokers.messages.auto_scans import budget
@@ -14,21 +15,46 @@ from brokers.messages.read_decision import ReadDecision
 from brokers.messages.requeue_rules import get_requeue_rules
 
 
+class ReasonCode(StrEnum):
+    """The kinds of obstacle that Warren treats differently. Up to 1.2, only the text was stored."""
+
+    NONE = ""
+    OTHER = "other"
+    # It often ends by itself.
+    TEMPORARY = "temporary"
+    CONSUMERS = "consumers"
+    REPLAYING = "replaying"
+    MISSING = "missing"
+    TOO_LARGE = "too_large"
+    INTERRUPTED = "interrupted"
+    NEEDS_POLICY = "needs_policy"
+    # This reason not to scan a queue also rules out collecting it.
+    UNCOLLECTABLE = "uncollectable"
+
+
 class Obstacle(NamedTuple):
     """Why a queue is not scanned automatically, and what would change that."""
 
     reason: str
     remedy: str
+    reason_code: str = ReasonCode.OTHER
 
 
-ARCHIVE_REMEDY: Final = "Move its messages to the archive."
+NO_OBSTACLE: Final = Obstacle("", "", ReasonCode.NONE)
+_ARCHIVE_REMEDY: Final = "Move its messages to the archive."
 POLICY_REMEDY: Final = "Remove the limit with a policy for this queue alone."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
-    "The queue has consumers, and a scan would withhold messages from them.", "Scans resume when it has none."
+    "The queue has consumers, and a scan would withhold messages from them.",
+    "Scans resume when it has none.",
+    ReasonCode.CONSUMERS,
 )
-TOO_LARGE: Final = Obstacle("Reading the whole queue would exceed the budget for broker memory.", ARCHIVE_REMEDY)
-TOO_SLOW: Final = Obstacle(f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", ARCHIVE_REMEDY)
+TOO_LARGE: Final = Obstacle(
+    "Reading the whole queue would exceed the budget for broker memory.", _ARCHIVE_REMEDY, ReasonCode.TOO_LARGE
+)
+TOO_SLOW: Final = Obstacle(
+    f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", _ARCHIVE_REMEDY, ReasonCode.TOO_LARGE
+)
 UNKNOWN_MEMORY: Final = Obstacle(
     "Warren can’t see the broker’s free memory, so it reads only short queues.",
     "Give Warren’s user the monitoring tag.",
@@ -38,26 +64,20 @@ FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Scan the queue
 INTERRUPTED: Final = Obstacle(
     "Two reads in a row lost their connection while receiving messages.",
     "Scan the queue manually to see the error. Warren resumes after a read succeeds.",
+    ReasonCode.INTERRUPTED,
 )
 FORBIDDEN: Final = Obstacle(
     "RabbitMQ denied access to the queue.", "Grant Warren’s management user the read and configure permissions on it."
 )
-REPLAYING: Final = Obstacle("A replay is using the queue.", "Scans resume when the replay ends or is canceled.")
+REPLAYING: Final = Obstacle(
+    "A replay is using the queue.", "Scans resume when the replay ends or is canceled.", ReasonCode.REPLAYING
+)
 DELIVERY_COUNT_RISK: Final = (
     "Before RabbitMQ 4.3, each scan raises the delivery counts in a quorum queue. If a policy change or an upgrade "
     "later gives the queue a delivery limit, the next requeue can drop all its messages."
 )
 RAISES_COUNTS: Final = Obstacle(
     DELIVERY_COUNT_RISK, "Use a classic queue, or accept this risk in a rule that allows raising delivery counts."
-)
-_WRONG_TYPE: Final = "Only classic and quorum queues are scanned automatically."
-_EXCLUSIVE: Final = "The queue is exclusive to another connection."
-_AUTO_DELETE: Final = "RabbitMQ would auto-delete the queue after a scan."
-_EXPIRES: Final = "Scans would keep the queue from expiring."
-_FEDERATED: Final = "A scan could pull messages from the queue’s federation upstream."
-# These reasons not to scan a queue also rule out collecting it.
-UNCOLLECTABLE_REASONS: Final = frozenset(
-    {_WRONG_TYPE, _EXCLUSIVE, _AUTO_DELETE, _EXPIRES, _FEDERATED, CONSUMERS.reason}
 )
 
 
@@ -71,24 +91,26 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
     facts, record = info.facts, info.record
     policy, is_quorum = record.effective_policy or {}, facts.queue_type == "quorum"
     needs_opt_in = raises_delivery_counts(info) and not may_raise_counts
-    checks = (
+    uncollectable = (
         (
             facts.queue_type not in {"classic", "quorum"},
-            _WRONG_TYPE,
+            "Only classic and quorum queues are scanned automatically.",
             "Dead-letter to a classic or quorum queue.",
         ),
-        (facts.exclusive_queue, _EXCLUSIVE, "Declare it as non-exclusive."),
-        (record.auto_delete, _AUTO_DELETE, "Declare it without auto-delete."),
+        (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
+        (record.auto_delete, "RabbitMQ would auto-delete the queue after a scan.", "Declare it without auto-delete."),
         (
             "x-expires" in record.declared_arguments or "expires" in policy,
-            _EXPIRES,
+            "Scans would keep the queue from expiring.",
             "Remove its expires setting.",
         ),
         (
             "federation-upstream" in policy or "federation-upstream-set" in policy,
-            _FEDERATED,
+            "A scan could pull messages from the queue’s federation upstream.",
             "Exclude the queue from the federation policy.",
         ),
+    )
+    unscannable = (
         (
             facts.single_active_consumer,
             "A scan would become the queue’s single active consumer.",
@@ -105,8 +127,11 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
             "Remove the queue’s delayed-retry-type setting.",
         ),
     )
-    obstacle = next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
-    return obstacle or _find_obstacle_in_decision(info, needs_opt_in=needs_opt_in)
+    for checks, code in ((uncollectable, ReasonCode.UNCOLLECTABLE), (unscannable, ReasonCode.OTHER)):
+        for applies, reason, remedy in checks:
+            if applies:
+                return Obstacle(reason, remedy, code)
+    return _find_obstacle_in_decision(info, needs_opt_in=needs_opt_in)
 
 
 def find_obstacle_in_policy_copy(broker_id: int, vhost: str, queue: str) -> Obstacle | None:
@@ -119,7 +144,11 @@ def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obst
     most = budget.MAX_QUORUM_MESSAGES if queue_type == "quorum" else budget.MAX_MESSAGES
     if consumers:
         return CONSUMERS
-    return Obstacle(f"The queue has more than {most:,} messages.", ARCHIVE_REMEDY) if ready > most else None
+    return (
+        Obstacle(f"The queue has more than {most:,} messages.", _ARCHIVE_REMEDY, ReasonCode.TOO_LARGE)
+        if ready > most
+        else None
+    )
 
 
 def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstacle | None:
@@ -133,4 +162,5 @@ def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstac
     remedy = POLICY_REMEDY if policy_plan.policy else policy_plan.detail
     if needs_opt_in:
         remedy += " A rule must also allow raising delivery counts."
-    return Obstacle(f"Scans could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy)
+    code = ReasonCode.NEEDS_POLICY if policy_plan.policy else ReasonCode.OTHER
+    return Obstacle(f"Scans could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy, code)

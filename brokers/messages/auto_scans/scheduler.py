@@ -23,6 +23,7 @@ from brokers.messages.auto_scans import budget, give_way, safety
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.due_check import find_due_rules
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
+from brokers.messages.auto_scans.safety import ReasonCode
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
@@ -150,12 +151,12 @@ def _list_due_queues(broker: Broker, observed: dict[_Key, _Observation]) -> list
         if key not in observed:
             continue
         has_changed = observed[key].fingerprint != row.fingerprint or now_ms >= read_ms.get(key, 0) > row.attempted_ms
-        if row.reason and row.reason != safety.REPLAYING.reason:
+        if row.reason and row.reason_code != ReasonCode.REPLAYING:
             interval_ms = RETRY_MS if has_changed else UNCHANGED_MS
         else:
             has_changed = has_changed or (key not in scanned and not row.reason)
             interval_ms = CHANGED_MS if has_changed else observed[key].recheck_ms
-        if row.raised_counts and not has_changed and row.reason != safety.CONSUMERS.reason:
+        if row.raised_counts and not has_changed and row.reason_code != ReasonCode.CONSUMERS:
             interval_ms = _RENEW_MS
         # The absolute value allows for a clock that was set back.
         if (overdue_ms := abs(now_ms - row.attempted_ms) - interval_ms) >= 0:

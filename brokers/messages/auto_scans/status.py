@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule, CollectedQueue, FollowMode
-from brokers.messages.auto_scans.safety import POLICY_REMEDY, UNCOLLECTABLE_REASONS, Obstacle
+from brokers.messages.auto_scans.safety import Obstacle, ReasonCode
 from brokers.registry.models import Broker
 
 PAUSED: Final = Obstacle("Polling is paused for this broker.", "Resume polling.")
@@ -24,6 +24,7 @@ class AutoScanStatus:
     state: Literal["enabled", "disabled", "blocked", "pending"]
     reason: str = ""
     remedy: str = ""
+    reason_code: str = ""
     is_collected: bool = False
     # The rule that would collect the queue, if an administrator confirmed it.
     unconfirmed_rule: AutoScanRule | None = None
@@ -31,7 +32,7 @@ class AutoScanStatus:
 
     @property
     def needs_policy(self) -> bool:
-        return self.remedy.startswith(POLICY_REMEDY)
+        return self.reason_code == ReasonCode.NEEDS_POLICY
 
 
 def get_auto_scan_status(broker: Broker, vhost: str, queue: str) -> AutoScanStatus:
@@ -48,9 +49,9 @@ def get_auto_scan_status(broker: Broker, vhost: str, queue: str) -> AutoScanStat
 def describe_covered_queue(
     broker: Broker, row: AutoScanQueue | CollectedQueue, rules: Iterable[AutoScanRule]
 ) -> AutoScanStatus:
-    obstacle = PAUSED if broker.paused else Obstacle(row.reason, row.remedy)
+    obstacle = PAUSED if broker.paused else Obstacle(row.reason, row.remedy, row.reason and row.reason_code)
     is_collected = isinstance(row, CollectedQueue)
-    can_confirm = not is_collected and row.reason not in UNCOLLECTABLE_REASONS
+    can_confirm = not is_collected and row.reason_code not in {ReasonCode.UNCOLLECTABLE, ReasonCode.CONSUMERS}
     unconfirmed_rule = find_collecting_rule(rules, row.vhost, row.queue) if can_confirm else None
     if isinstance(row, AutoScanQueue) and not row.has_qualified and not obstacle.reason:
         return AutoScanStatus("pending", unconfirmed_rule=unconfirmed_rule)

@@ -128,7 +128,7 @@ class ArchiveSource(StoredSource):
         for pk, _, _, redelivered, digest, group_key, code, note, ttl_ms in rows:
             if (content := contents[pk]) is None:
                 continue
-            doubt = str(read_doubt(code, note).label) if (code or note) and not self._ignores_doubts else ""
+            doubt = read_doubt(code, note) if (code or note) and not self._ignores_doubts else Doubt.NONE
             delivery = build_delivery(content, redelivered=redelivered)
             yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt, ttl_ms=ttl_ms)
 

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing
@@ -26,7 +27,7 @@ class SourceMessage(msgspec.Struct, frozen=True, gc=False):
 
     `consumer` is set for a message from a queue, and `archive_id` and `group_key` for one from the archive, and `slot`
     (a segment ID and a position) for an undo copy. If the message may already have been sent,
-    `doubt` holds a warning for the user.
+    `doubt` is the reason.
     """
 
     raw: Delivery
@@ -35,7 +36,7 @@ class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     archive_id: int = 0
     group_key: str = ""
     slot: tuple[int, int] = (0, 0)
-    doubt: str = ""
+    doubt: Doubt = Doubt.NONE
     ttl_ms: int | None = None
 
 

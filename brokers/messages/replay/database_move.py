@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import compress
-from typing import Final
 
 from django.db.models import F
 
@@ -29,8 +28,6 @@ from brokers.messages.replay.stored_source import StoredSource
 from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.registry.models import Broker
-
-_DOUBTS_BY_WARNING: Final = {str(doubt.label): doubt for doubt in Doubt}
 
 
 def move_within_database(running: RunningJob, broker: Broker, source: StoredSource, total: int) -> None:
@@ -75,7 +72,7 @@ class _DatabaseMove:
                 return
             entries = list(compress(entries, is_claimed))
             if self._spec.target.is_archive:
-                self._archive_messages(claimed, [_DOUBTS_BY_WARNING[entry.note] for entry in entries])
+                self._archive_messages(claimed, [Doubt(entry.doubt or "") for entry in entries])
             self.undo.write_copies([message.raw for message in claimed])
             self._source.erase(claimed, Place.DISCARDED)
             number = ledger.get_next_batch_number(job_id)
@@ -104,9 +101,10 @@ class _DatabaseMove:
     def _build_entry(self, message: SourceMessage) -> Entry:
         raw = message.raw
         entry = Entry(message.digest, b"", b"", len(raw.body), raw.redelivered, None, ttl_ms=message.ttl_ms)
-        # An undo copy has no row, so the ledger keeps its duplicate warning.
         is_in_doubt = self._doubts.classify(raw, message.digest).outcome is not None
-        entry.note = message.doubt or (str(Doubt.SENT.label) if is_in_doubt else "")
+        doubt = message.doubt or (Doubt.SENT if is_in_doubt else Doubt.NONE)
+        entry.doubt = doubt.value
+        entry.note = str(doubt.label)
         entry.last_name_rule = self._masking.last_name_rule
         if has_message_id(raw):
             message_id = get_text_property(raw.properties, "message_id") or b""

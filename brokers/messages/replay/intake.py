@@ -113,7 +113,7 @@ class MessageIntake:
         elif not self._accept_message_if_selected(incoming):
             return
         if outcome is None and incoming.doubt:
-            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, incoming.doubt, Repeat.HANDLED_EARLIER)
+            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, str(incoming.doubt.label), Repeat.HANDLED_EARLIER)
         self.ready.append(self._prepare_message_for_batch(incoming, verdict))
 
     def _accept_message_if_selected(self, incoming: SourceMessage) -> bool:
@@ -159,6 +159,7 @@ class MessageIntake:
             body_id=outgoing.body_id,
             is_unchanged=outgoing.is_unchanged,
             ttl_ms=incoming.ttl_ms,
+            doubt=incoming.doubt,
             unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body

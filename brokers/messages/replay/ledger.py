@@ -132,6 +132,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     is_unchanged: bool = False
     # The TTL that the message had in the archive, for its undo copy.
     ttl_ms: int | None = None
+    # An undo copy has no row, so the ledger keeps its `Doubt`. None in a ledger from 1.2 or earlier.
+    doubt: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

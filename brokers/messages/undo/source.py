@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from brokers.messages.archive import segments
-from brokers.messages.archive_notes import Doubt
+from brokers.messages.archive_notes import Doubt, read_doubt
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
 from brokers.messages.replay import ledger
@@ -21,17 +21,16 @@ _BATCH_BYTES: Final = 8 << 20
 
 def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterator[SourceMessage]:
     """Yield a job's copies, with the TTLs and duplicate warnings that they had in the archive."""
-    doubts: defaultdict[bytes, list[str]] = defaultdict(list)
-    warnings = set(Doubt.labels) - {""}
+    doubts: defaultdict[bytes, list[Doubt]] = defaultdict(list)
     ttls_ms: dict[bytes, int] = {}
     for line in ledger.iter_logged_messages(job_id, {ledger.MessageOutcome.DELETED, ledger.MessageOutcome.SENT}):
         if line.entry.ttl_ms is not None:
             ttls_ms[line.entry.digest] = line.entry.ttl_ms
-        if line.entry.note in warnings and not ignores_doubts:
-            doubts[line.entry.digest].append(line.entry.note)
+        if not ignores_doubts and (doubt := read_doubt(line.entry.doubt, line.entry.note)):
+            doubts[line.entry.digest].append(doubt)
     for slot, message in iter_undo_copies(job_id):
         digest = hash_message(message)
-        doubt = doubts[digest].pop() if doubts.get(digest) else ""
+        doubt = doubts[digest].pop() if doubts.get(digest) else Doubt.NONE
         yield SourceMessage(build_delivery(message), digest, slot=slot, doubt=doubt, ttl_ms=ttls_ms.get(digest))
 
 

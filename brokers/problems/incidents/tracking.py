@@ -12,7 +12,7 @@ from brokers.core.severity import RANKS, Severity
 from brokers.core.text.wording import format_quantity
 from brokers.findings.current import get_current_findings, invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
-from brokers.findings.expectations import MARKED_BY, describe_ending
+from brokers.findings.expectations import describe_ending
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.health.problem import Code
 from brokers.findings.models import TRACKING_RECORD, DetectorRecord, Occurrence, Source
@@ -46,6 +46,7 @@ class _Row(NamedTuple):
     detail: str
     is_event: bool
     ending: str
+    is_marked: bool
     started_ms: int
     missing_ms: int | None
     acknowledged_ms: int | None
@@ -106,19 +107,19 @@ class _Tracker:
 
     def _track_open(self, problem: Problem, row: _Row) -> None:
         if row.missing_ms is not None:
-            self._change(row, missing_ms=None, ending="")
+            self._change(row, missing_ms=None, ending="", is_marked=False)
         if row.acknowledged_ms is not None:
             self._change(row, confirmed_ms=self._now_ms)
             # An older release can acknowledge an event, but doesn't close it.
             if row.is_event and close_acknowledged_events(self._broker_id):
                 invalidate_current_findings(self._broker_id)
         verdict = problem.finding.verdict if problem.finding else None
-        if verdict and not verdict.is_question and not row.ending:
+        if verdict and not verdict.is_question and not row.is_marked:
             # An alert keeps the problem open, but the detected fault's notification ends.
-            self._change(row, ending=verdict.note)
-        elif problem.finding and not verdict and row.ending.startswith(MARKED_BY):
+            self._change(row, ending=verdict.note, is_marked=True)
+        elif problem.finding and not verdict and row.is_marked:
             # The mark was undone, or the fault has exceeded it.
-            self._change(row, ending="")
+            self._change(row, ending="", is_marked=False)
         if (total := _describe_total(problem)) not in {"", row.detail}:
             self._change(row, detail=total)
         text = _get_stored_text(problem)

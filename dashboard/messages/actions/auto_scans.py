@@ -17,7 +17,7 @@ from brokers.messages.auto_scans.collected import get_collected_queues, is_colle
 from brokers.messages.auto_scans.collecting.schedule import start_collecting
 from brokers.messages.auto_scans.give_way import suspend_collecting
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
-from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK, POLICY_REMEDY, Obstacle
+from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK, NO_OBSTACLE, ReasonCode
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
@@ -157,7 +157,7 @@ def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allo
     for queue in checked if rule.mode == FollowMode.COLLECT else ():
         if obstacle := queue.collect.obstacle:
             remedy = obstacle.remedy
-            if remedy == POLICY_REMEDY:
+            if obstacle.reason_code == ReasonCode.NEEDS_POLICY:
                 remedy = "Allow the policy that removes the limit (allow_policy in the API)."
             raise ActionRefusedError(
                 f"{queue.name} can’t be collected. {obstacle.reason} {remedy} Nothing was changed."
@@ -191,7 +191,7 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *
     with _audit_queue(actor, "collecting.start", broker, queue.key, Permission.PEEK) as done:
         if queue.collect.sets_policy:
             apply_limit_policy(actor, broker, *queue.key)
-        due_now = {"attempted_ms": 0, "interruptions": 0, "reason": "", "remedy": ""}
+        due_now = {"attempted_ms": 0, "interruptions": 0, **NO_OBSTACLE._asdict()}
         readers = queue.readers.build_row_values(is_accepted=is_accepted) if queue.readers else {}
         values = {"rule": rule, "limits": queue.limits, **due_now, **readers}
         initial = {**values, "ttl_ms": queue.ttl_ms, "confirmed_ms": clock.now_ms()}
@@ -209,7 +209,7 @@ def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> Non
     """Save the verdict, so that pages show it before the first attempt."""
     if queue.scan.sets_policy:
         apply_limit_policy(actor, rule.broker, *queue.key)
-    obstacle = queue.scan.obstacle or Obstacle("", "")
+    obstacle = queue.scan.obstacle or NO_OBSTACLE
     values = {"attempted_ms": 0, "fingerprint": "", "has_qualified": not obstacle.reason, **obstacle._asdict()}
     rule.broker.auto_scan_queues.update_or_create(defaults=values, vhost=queue.vhost, queue=queue.name)
 

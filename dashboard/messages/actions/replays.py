@@ -147,7 +147,7 @@ def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> Dry
 
 def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: int, total: int) -> DryRun:
     most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
-    messages = ((message.raw, message.doubt, "") for message in islice(iter_source_messages(job_id), most))
+    messages = ((one.raw, str(one.doubt.label), "") for one in islice(iter_source_messages(job_id), most))
     target = (request.to_broker or broker, request.target_vhost)
     return forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
 

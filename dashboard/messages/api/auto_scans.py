@@ -257,7 +257,7 @@ def _serialize_rule(rule: AutoScanRule) -> SavedAutoScanRule:
 
 
 def _serialize_verdict(verdict: Verdict) -> ModeVerdict:
-    reason, remedy = verdict.obstacle or (None, None)
+    reason, remedy, _ = verdict.obstacle or (None, None, None)
     return ModeVerdict(reason=reason, remedy=remedy, sets_policy=verdict.sets_policy)
 
 

@@ -190,7 +190,7 @@ def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[Que
     elif not blocked:
         messages.success(request, "Saved the rule.")
     if blocked:
-        obstacles = set(blocked.values())
+        obstacles = {(one.reason, one.remedy) for one in blocked.values()}
         why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
         messages.warning(request, f"Saved the rule, but Warren can’t scan {_name_queues(list(blocked))}. {why}")
     patterns = escape_glob(rule.broker.name), rule.vhost, rule.selection

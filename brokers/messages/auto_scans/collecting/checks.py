@@ -8,7 +8,12 @@ import msgspec
 
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, space
-from brokers.messages.auto_scans.safety import POLICY_REMEDY, Obstacle, find_obstacle_in_policy_copy
+from brokers.messages.auto_scans.safety import (
+    POLICY_REMEDY,
+    Obstacle,
+    ReasonCode,
+    find_obstacle_in_policy_copy,
+)
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.limit_policy import plan_limit_policy
@@ -33,30 +38,42 @@ DISK_FULL: Final = Obstacle("Warren’s disk is full.", "Free up disk space.")
 UNREADABLE_KEY: Final = Obstacle(
     "Warren can’t decrypt the messages that it has stored.", "Add the missing key to the key list, and restart Warren."
 )
-CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren collects only while it has none.")
+CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren collects only while it has none.", ReasonCode.CONSUMERS)
 POLLED: Final = Obstacle(
-    "A client seems to be polling the queue with basic.get.", "Collecting resumes if that client misses its next poll."
+    "A client seems to be polling the queue with basic.get.",
+    "Collecting resumes if that client misses its next poll.",
+    ReasonCode.TEMPORARY,
 )
 UNKNOWN_COLLECTOR: Final = Obstacle(
-    "Another Warren process has a collecting connection to this vhost.", "Collecting resumes when it closes."
+    "Another Warren process has a collecting connection to this vhost.",
+    "Collecting resumes when it closes.",
+    ReasonCode.TEMPORARY,
 )
 RETRY_QUEUE: Final = Obstacle(
     "This is a retry queue: RabbitMQ routes its expired messages to another queue.",
     "Collect the queue in which the messages end up.",
 )
-ROUTE_CHANGED: Final = Obstacle("The queue’s dead-letter settings have just changed.", "Wait a moment.")
+ROUTE_CHANGED: Final = Obstacle(
+    "The queue’s dead-letter settings have just changed.", "Wait a moment.", ReasonCode.TEMPORARY
+)
 UNKNOWN_ROUTE: Final = Obstacle(
     "The vhost has too many routes for Warren to tell whether this is a retry queue.",
     "Remove the queue’s own dead-letter exchange.",
 )
-REPLAYING: Final = Obstacle("A job is using the queue.", "Collecting resumes when the job ends or is canceled.")
-MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.")
-NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES)
-FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} The worker’s log has the error.")
-UNREACHABLE: Final = Obstacle(
-    "Warren can’t reach the broker’s management API or its AMQP port.", f"Collecting needs both. {_RETRIES}"
+REPLAYING: Final = Obstacle(
+    "A job is using the queue.", "Collecting resumes when the job ends or is canceled.", ReasonCode.REPLAYING
 )
-LEFTOVER_POLICY: Final = Obstacle("Warren could not remove a peek’s temporary policy.", _RETRIES)
+MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.", ReasonCode.MISSING)
+NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES, ReasonCode.TEMPORARY)
+FAILED: Final = Obstacle(
+    "The last attempt failed.", f"{_RETRIES} The worker’s log has the error.", ReasonCode.TEMPORARY
+)
+UNREACHABLE: Final = Obstacle(
+    "Warren can’t reach the broker’s management API or its AMQP port.",
+    f"Collecting needs both. {_RETRIES}",
+    ReasonCode.TEMPORARY,
+)
+LEFTOVER_POLICY: Final = Obstacle("Warren could not remove a peek’s temporary policy.", _RETRIES, ReasonCode.TEMPORARY)
 NOT_DEAD_LETTERS: Final = Obstacle(
     "Warren doesn’t treat this as a dead-letter queue.", "If it is one, mark it as a dead-letter queue."
 )
@@ -172,6 +189,7 @@ def find_obstacle_in_delivery_limit(info: QueueInfo) -> Obstacle | None:
         f"If Warren were killed while collecting, RabbitMQ could drop messages that exceed the queue’s delivery limit "
         f"of {facts.delivery_limit}.",
         POLICY_REMEDY if plan.policy else plan.detail,
+        ReasonCode.NEEDS_POLICY if plan.policy else ReasonCode.OTHER,
     )
 
 

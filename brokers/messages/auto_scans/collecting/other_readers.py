@@ -14,7 +14,7 @@ from brokers.messages.auto_scans.collecting import checks
 from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, Polling, ReadCounters, compare_counters
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.auto_scans.safety import Obstacle
+from brokers.messages.auto_scans.safety import Obstacle, ReasonCode
 from brokers.messages.facts import QueueInfo
 
 REMEDY: Final = "Collecting stays stopped until an administrator confirms it again."
@@ -40,7 +40,7 @@ class Readers:
             counters = msgspec.structs.replace(counters, polling=Polling())
             values |= {"other_reader": "", "accepted_readers": self.names, "accepted_ms": self.checked_ms}
         elif self.reason:
-            values |= {"other_reader": self.reason, "reason": self.reason, "remedy": REMEDY}
+            values |= {"other_reader": self.reason, **Obstacle(self.reason, REMEDY)._asdict()}
         return values | {"read_counters": msgspec.to_builtins(counters)}
 
 
@@ -91,4 +91,6 @@ def check_readers(session: Session, row: CollectedQueue, info: QueueInfo, *, is_
 
 def restore_reason(row: CollectedQueue) -> None:
     """Show why a queue is stopped, in case a turn that was already running has cleared the reason."""
-    CollectedQueue.objects.filter(pk=row.pk).exclude(other_reader="").update(reason=F("other_reader"), remedy=REMEDY)
+    CollectedQueue.objects.filter(pk=row.pk).exclude(other_reader="").update(
+        reason=F("other_reader"), remedy=REMEDY, reason_code=ReasonCode.OTHER
+    )

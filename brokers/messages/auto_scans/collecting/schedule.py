@@ -11,8 +11,9 @@ from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.services import BusyError, create_job
 from brokers.messages.auto_scans import give_way
 from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.collecting import COLLECT, checks
+from brokers.messages.auto_scans.collecting import COLLECT
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
+from brokers.messages.auto_scans.safety import ReasonCode
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
@@ -64,7 +65,7 @@ def select_due_queues(broker_id: int, rows: list[CollectedQueue]) -> list[Collec
         # Fixed periods let all empty queues share one connection. A later attempt means that the clock was set back.
         if row.attempted_ms // _EMPTY_MS != now_ms // _EMPTY_MS or row.attempted_ms > now_ms + RETRY_MS:
             return True
-        if ready is None and depths and row.reason == checks.MISSING.reason:
+        if ready is None and depths and row.reason_code == ReasonCode.MISSING:
             return False
         if row.reason or ready is None:
             return now_ms - row.attempted_ms >= retry_ms * (6 if ready == 0 else 1)

@@ -16,6 +16,7 @@ from brokers.messages.auto_scans import give_way, safety
 from brokers.messages.auto_scans.collecting import checks, monitor, other_readers
 from brokers.messages.auto_scans.collecting.session import QueueMemo, Session
 from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.auto_scans.safety import NO_OBSTACLE, ReasonCode
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.interrupted_reads import MAX_FAILED_READS
 from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan
@@ -78,11 +79,11 @@ def take_turn(session: Session, row: CollectedQueue, seconds: float) -> TurnResu
         return TurnResult()
     session.memos[row.pk] = turn.memo
     if turn.has_backlog:
-        lease.release(reason="", remedy="", attempted_ms=0)
+        lease.release(**NO_OBSTACLE._asdict(), attempted_ms=0)
     else:
         turn.memo.tracker = None
         first_ms = row.backlog_collected_ms or clock.now_ms()
-        lease.release(reason="", remedy="", drained_ms=turn.began_ms, backlog_collected_ms=first_ms)
+        lease.release(**NO_OBSTACLE._asdict(), drained_ms=turn.began_ms, backlog_collected_ms=first_ms)
     return TurnResult(turn.has_backlog)
 
 
@@ -130,7 +131,9 @@ class _Turn:
             ready, consumers = self._fetch_counts()
             if consumers:
                 # Only after an interruption does Warren's own consumer last for two turns.
-                is_foreign = row.reason == checks.CONSUMERS.reason and not row.interruptions and not hold.interruptions
+                is_foreign = (
+                    row.reason_code == ReasonCode.CONSUMERS and not row.interruptions and not hold.interruptions
+                )
                 # Statistics are more exact, because this count includes a peek with basic.get.
                 if is_foreign and info.overview.disable_stats:
                     self._lease.renew(other_reader=other_readers.CONSUMER)

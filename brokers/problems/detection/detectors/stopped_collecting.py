@@ -11,23 +11,12 @@ from brokers.findings.faults import COLLECTING_STOPPED, SHORTER_RETENTION
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.auto_scans.collected import get_collected_queues
-from brokers.messages.auto_scans.collecting import checks
 from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.auto_scans.safety import ReasonCode
 from brokers.problems.detection.detector import Context, Detector, Result
 
-_EXPECTED = ("", checks.MISSING.reason)
-# These often end by themselves, so they notify only after a delay.
-_PASSING = {
-    checks.REPLAYING.reason,
-    checks.CONSUMERS.reason,
-    checks.POLLED.reason,
-    checks.UNKNOWN_COLLECTOR.reason,
-    checks.FAILED.reason,
-    checks.UNREACHABLE.reason,
-    checks.NOT_RUNNING.reason,
-    checks.LEFTOVER_POLICY.reason,
-    checks.ROUTE_CHANGED.reason,
-}
+# These often end by themselves, so they notify only after a delay. The next attempt adds a code that is missing.
+_PASSING = {ReasonCode.TEMPORARY, ReasonCode.REPLAYING, ReasonCode.CONSUMERS, ReasonCode.NONE}
 _PASSING_MS = 120_000
 
 
@@ -39,8 +28,8 @@ def _detect(context: Context) -> Result:
         return since_ms.get((code, row.vhost, row.queue)) or context.now_ms
 
     findings = []
-    for row in rows.exclude(reason__in=_EXPECTED, shorter_ttl_ms=None):
-        if row.reason not in _EXPECTED:
+    for row in rows.exclude(reason="", shorter_ttl_ms=None):
+        if row.reason and row.reason_code != ReasonCode.MISSING:
             findings.append(_build_stopped_finding(row, get_start_ms(COLLECTING_STOPPED, row)))
         if row.shorter_ttl_ms is not None:
             findings.append(_build_retention_finding(row, row.shorter_ttl_ms, get_start_ms(SHORTER_RETENTION, row)))
@@ -78,7 +67,7 @@ def _build_stopped_finding(row: CollectedQueue, since_ms: int) -> Finding:
         advice=row.remedy,
         links=(("Open dead letters", build_dead_letters_url(row.broker_id, row.vhost, row.queue)),),
         since_ms=since_ms,
-        delay_ms=_PASSING_MS if row.reason in _PASSING else 0,
+        delay_ms=_PASSING_MS if row.reason_code in _PASSING else 0,
     )
 
 

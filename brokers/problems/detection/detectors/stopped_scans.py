@@ -10,15 +10,11 @@ from brokers.findings.faults import SCANS_STOPPED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.auto_scans.safety import ARCHIVE_REMEDY, INTERRUPTED
+from brokers.messages.auto_scans.safety import ReasonCode
 from brokers.messages.models import ScanBaseline
 from brokers.problems.detection.detector import Context, Detector, Result
 
-_ADVICE = {
-    ARCHIVE_REMEDY: "Collect the queue, which works at any length. To resume scans instead, replay or archive its "
-    "messages.",
-    INTERRUPTED.remedy: INTERRUPTED.remedy,
-}
+_COLLECT = "Collect the queue, which works at any length. To resume scans instead, replay or archive its messages."
 
 
 def _detect(context: Context) -> Result:
@@ -33,7 +29,7 @@ def _detect(context: Context) -> Result:
         # Any other obstacle keeps the problem open, because scans haven't resumed.
         if known := previous.get((row.vhost, row.queue)):
             findings.append(known)
-        elif row.remedy in _ADVICE:
+        elif row.reason_code in {ReasonCode.TOO_LARGE, ReasonCode.INTERRUPTED}:
             findings.append(_build_finding(row, context.now_ms))
     return Result(findings)
 
@@ -47,7 +43,7 @@ def _build_finding(row: AutoScanQueue, now_ms: int) -> Finding:
         severity=Severity.WARNING,
         title="Automatic scans stopped",
         detail=f"{row.reason} New kinds of failure are not being reported.",
-        advice=_ADVICE[row.remedy],
+        advice=_COLLECT if row.reason_code == ReasonCode.TOO_LARGE else row.remedy,
         links=(("Open dead letters", build_dead_letters_url(row.broker_id, row.vhost, row.queue)),),
         since_ms=now_ms,
         delay_ms=0,
