@@ -127,8 +127,6 @@ def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: Queu
             "Only classic and quorum queues can be collected.",
             "Dead-letter to a classic or quorum queue.",
         ),
-        (facts.is_stopped, *NOT_RUNNING),
-        (facts.exclusive_consumer, *CONSUMERS),
         (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
         (facts.auto_delete, "RabbitMQ would auto-delete the queue after a read.", "Declare it without auto-delete."),
         (
@@ -145,6 +143,10 @@ def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: Queu
     for applies, reason, remedy in checks:
         if applies:
             return Obstacle(reason, remedy)
+    if facts.is_stopped:
+        return NOT_RUNNING
+    if facts.exclusive_consumer:
+        return CONSUMERS
     settings = get_dead_letter_settings(queue, info.record.declared_arguments, policy, facts.queue_type)
     if settings.exchange is None:
         return None
