@@ -114,7 +114,7 @@ def _get_archive_status(broker: Broker, vhost: str, queue: str) -> ScanStatus:
     is_current = update_archive_scan(archive)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=True)
     if scan is not None and is_outdated(scan):
-        return ScanStatus(progress=ScanProgress(None, "Applying new masking or decoding settings…"), is_archive=True)
+        return ScanStatus(progress=ScanProgress(None, "Updating the scan…"), is_archive=True)
     indexed = scan.count if scan else 0
     if is_current or indexed >= archive.size:
         return ScanStatus(scan, is_archive=True)
@@ -146,11 +146,11 @@ def get_scan_progress(job: Job) -> ScanProgress:
     if "total" in counts and counts["analyzed"] == counts["total"]:
         return ScanProgress(job, "Finding variants and key fields…")
     if counts.get("total"):
-        verb = "Applying new masking or decoding settings" if is_update else "Grouping messages"
+        verb = "Updating the scan" if is_update else "Grouping messages"
         text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
         return ScanProgress(job, text, 100 * counts["analyzed"] // counts["total"])
     if is_update:
-        return ScanProgress(job, "Applying new masking or decoding settings…")
+        return ScanProgress(job, "Updating the scan…")
     if counts.get("read"):
         return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
     return ScanProgress(job, "Starting the scan…")

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from django.db.models import Sum
+from django.db.models import Count, Sum
 
 from brokers.messages.archive.conversion import get_unconverted_rows
 from brokers.messages.archive.expiry import list_unreadable_keys
-from brokers.messages.archive.space import Space, load_settings, measure_archive_space, measure_undo_space
+from brokers.messages.archive.space import ROW_BYTES, Space, load_settings, measure_archive_space, measure_undo_space
 from brokers.messages.archive.upkeep import describe_conversion_delay
-from brokers.messages.models import ArchiveSegment, ArchiveSettings, Compaction
+from brokers.messages.models import WITH_CONTENT, ArchiveSegment, ArchiveSettings, Compaction
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +32,12 @@ class StorageStatus:
 def load_storage_status() -> StorageStatus:
     unencrypted = get_unconverted_rows().count()
     unreadable = ArchiveSegment.objects.filter(key__in=list_unreadable_keys())
+    archive = measure_archive_space()
+    plain = get_unconverted_rows().filter(place__in=WITH_CONTENT)
+    count, size = plain.aggregate(count=Count("pk"), total=Sum("size", default=0)).values() if unencrypted else (0, 0)
     return StorageStatus(
         load_settings(),
-        measure_archive_space(),
+        replace(archive, messages=archive.messages + count, used_bytes=archive.used_bytes + size + count * ROW_BYTES),
         measure_undo_space(),
         unencrypted,
         describe_conversion_delay() if unencrypted else "",

@@ -42,7 +42,7 @@ def check_backups() -> list[Check]:
     keys = "Store the encryption keys separately: without them, archived messages are lost."
     if result.succeeded_ms and clock.now_ms() - result.succeeded_ms < RECENT_DAYS * DAY_MS:
         return [Check(f"Last backup {formats.format_time_of_day(result.succeeded_ms)}. {keys}", is_done=True)]
-    state = f"No backup in {RECENT_DAYS} days." if result.succeeded_ms else "No backup yet."
+    state = f"No backup in {RECENT_DAYS} days." if result.succeeded_ms else "No backup recorded yet."
     return [Check(f"{state} Run this daily with Warren’s environment variables. {keys}", code=_build_backup_command())]
 
 
