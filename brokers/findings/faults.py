@@ -21,6 +21,11 @@ COLLECTING_STOPPED = "collecting_stopped"
 SHORTER_RETENTION = "shorter_retention"
 POLICY_COPY = "policy_copy"
 STRANDED = "stranded_messages"
+COLLECTING_AMQP10 = "collecting_amqp10"
+DAMAGED = "damaged_messages"
+_ABOUT_WARREN = frozenset(
+    {SCANS_STOPPED, COLLECTING_STOPPED, SHORTER_RETENTION, POLICY_COPY, STRANDED, COLLECTING_AMQP10, DAMAGED}
+)
 ACCESS_REFUSED = "permissions.refused_after_change"
 LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"
@@ -71,11 +76,7 @@ class ProblemIdentity(NamedTuple):
     @property
     def is_queue_condition(self) -> bool:
         """Whether the problem is about a queue itself, rather than about how Warren follows it."""
-        return (
-            self.kind == "queue"
-            and not self.is_failure_group
-            and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED, SHORTER_RETENTION, POLICY_COPY, STRANDED}
-        )
+        return self.kind == "queue" and not self.is_failure_group and self.code not in _ABOUT_WARREN
 
 
 # Health checks that are missing here use their own code.

@@ -1,4 +1,4 @@
-"""Models for body schemas, decoding rules, masking rules, failure mappings, the trace link and saved header edits."""
+"""Models for body schemas, decoding rules, masking rules, failure mappings, the trace link and replay settings."""
 
 from __future__ import annotations
 
@@ -118,4 +118,19 @@ class SavedHeaderEdit(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue", "path"], name="saved_header_edit_path"),
+        ]
+
+
+class ReplayChoice(models.Model):
+    """A user's answer about a queue, which later replay dialogs reuse. See `replay.choices`."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    subject = models.CharField(max_length=32)
+    value = models.CharField(max_length=255, blank=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue", "subject"], name="replay_choice"),
         ]

@@ -22,7 +22,7 @@ from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
 from brokers.messages.groups import Group, compute_group, version_2, version_3
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
-from brokers.messages.groups.grouping import read_group_and_failure
+from brokers.messages.groups.grouping import VERSION, read_group_and_failure, split_by_listener
 from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
@@ -32,6 +32,7 @@ from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.libraries import Failure, find_origin, read_message
 from brokers.rabbitmq.libraries.catalog import TYPE_HEADERS
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
+from brokers.rabbitmq.libraries.traces import find_listener
 
 __all__ = [
     "MASK",
@@ -159,21 +160,27 @@ class Content:
     def group_key(self) -> str:
         """The key of this message's failure group, which is the same for all messages with the same cause.
 
-        Mapped values aside, the key is computed before masking, so it doesn't change when masking rules do.
+        Mapped values and the listener aside, the key is computed before masking, so masking rules don't change it.
         """
-        return self._unmasked_cause[0].key
+        return self._split_by_listener(self._unmasked_cause[0]).key
+
+    @cached_property
+    def listener(self) -> str:
+        """The listener that the masked stack trace names, if any."""
+        found = find_listener(self.mapped_values.failure.trace or self._unmasked_cause[1].trace)
+        return find_listener(self.failure_details.trace) if found and self.masked_value_count else found
+
+    def _split_by_listener(self, group: Group) -> Group:
+        return split_by_listener(group, self.listener) if self.listener else group
 
     @cached_property
     def failure_group(self) -> Group:
         """The failure group that this message belongs to, with personal data masked in its description."""
         if not self.masked_value_count:
-            return self._unmasked_cause[0]
-        return replace(
-            compute_group(
-                self.masked_message.properties, self.masked_message.body, self.body.value, self.mapped_values
-            ),
-            key=self.group_key,
-        )
+            return self._split_by_listener(self._unmasked_cause[0])
+        message = self.masked_message
+        group = compute_group(message.properties, message.body, self.body.value, self.mapped_values)
+        return replace(self._split_by_listener(group), key=self.group_key)
 
     @property
     def failure_details(self) -> FailureDetails:
@@ -187,7 +194,7 @@ class Content:
 
     def is_in_groups(self, key_versions: Mapping[str, int]) -> bool:
         """Return whether a current or former group key selects the message. See `groups.former_keys`."""
-        if self.group_key in key_versions:
+        if self.group_key in key_versions or key_versions.get(self._unmasked_cause[0].key, VERSION) <= 4:
             return True
         parts = self._get_parts_for_grouping()
         keys = {key for key, version in key_versions.items() if version <= 3}
@@ -199,8 +206,11 @@ class Content:
     def list_former_group_keys(self) -> set[str]:
         """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
         parts = self._get_parts_for_grouping()
+        unmapped = compute_group(*parts)
         return {
-            compute_group(*parts).key,
+            unmapped.key,
+            self._split_by_listener(unmapped).key,
+            self._unmasked_cause[0].key,
             version_2.compute_key(*parts),
             version_3.compute_key(*parts, self.mapped_values),
         }

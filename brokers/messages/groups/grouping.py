@@ -1,4 +1,4 @@
-"""Groups failed messages by source queue, reason, message type and exception.
+"""Groups failed messages by source queue, reason, message type, exception and listener.
 
 Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored with their notes and
 history. If a change gives some messages another key, increase `VERSION` and keep a way to compute the old key.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
@@ -22,7 +22,7 @@ from brokers.rabbitmq.libraries.catalog import is_delay_queue
 from brokers.rabbitmq.libraries.mapping import NOT_MAPPED, MappedValues
 from brokers.rabbitmq.libraries.traces import LONGEST
 
-VERSION: Final = 4
+VERSION: Final = 5
 _QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"
 _COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd", b"\x78\x9c": "zlib"}
 _WORD: Final = re.compile(r"[^\W\d_]+(?:['’-][^\W\d_]{2,})*")
@@ -63,6 +63,7 @@ class Group:
     message_type: str = ""
     exception: str = ""
     evidence: tuple[str, ...] = ()
+    listener: str = ""
 
 
 def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped: MappedValues = NOT_MAPPED) -> Group:
@@ -102,6 +103,13 @@ def group_failure(message: Message, failure: Failure, queue: str, reason: str, m
         _hide_names(normalize_exception_text(cause.message[:LONGEST]), message.body, message.decoded),
         cause.evidence,
     )
+
+
+@lru_cache(maxsize=4096)
+def split_by_listener(group: Group, listener: str) -> Group:
+    """Return the part of a group that failed in one listener. Version 4 had only the whole group."""
+    key = blake2b(f"{group.key}{listener}".encode(errors="replace"), digest_size=16).hexdigest()
+    return replace(group, key=key, detail=f"{listener} · {group.detail}", listener=listener)
 
 
 def find_invalid_json(message: Message) -> Failure | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -17,15 +18,12 @@ CONFLICT: Final = (
     "The headers don't match the queues that send their failures here, so they may be inherited from another message. "
     "Choose a target queue, for one failure group or routing key at a time."
 )
-_HOW_TO_PERMIT: Final = (
-    "Give the management user the configure, write and read permissions on warren.replay.* exchanges, and the write "
-    "permission on the target queue."
-)
-CANNOT_KEEP_KEY: Final = f"Warren can't keep the routing key. {_HOW_TO_PERMIT} Or replay without keeping the key."
+CANNOT_KEEP_KEY: Final = "Warren can't keep the routing key."
 WOULD_BE_DROPPED: Final = (
-    "Warren can't keep the routing key, and without the key RabbitMQ would drop a message that fails again. "
-    + _HOW_TO_PERMIT
+    "Warren can't keep the routing key, and without the key RabbitMQ would drop a message that fails again."
 )
+# The ending by which a queue's replacement usually differs from it.
+_VERSION: Final = re.compile(r"[._-](v\d+|new|old|classic|quorum|qq)$")
 # Other exchange types route by headers or by chance, or have side effects such as a delay.
 _PREDICTABLE_TYPES: Final = frozenset({"direct", "topic", "fanout"})
 
@@ -80,7 +78,7 @@ class DestinationChooser:
 
     def _explain_possible_miss(self, destination: Destination, source: Source) -> str:
         if source.queue and destination.queue != source.queue:
-            return safety_copies.MISSED_SOURCE_QUEUE
+            return "" if self._was_replaced(source.queue, destination.address) else safety_copies.MISSED_SOURCE_QUEUE
         if source.is_uncertain:
             return safety_copies.UNCERTAIN_SOURCE
         receivers = self._paths.find_receivers(destination.address)
@@ -88,6 +86,10 @@ class DestinationChooser:
         if is_delayed and self._paths.can_reject_when_full(source.queue):
             return safety_copies.UNCONFIRMED_HOP
         return ""
+
+    def _was_replaced(self, queue: str, address: Address) -> bool:
+        """Return whether another version of a queue has taken over its binding, as `pay.v2` has for `pay.v1`."""
+        return any(_VERSION.sub("", name) == _VERSION.sub("", queue) for name in self._paths.find_receivers(address))
 
     def _send_back(self, source: Source, arrival: Address) -> Destination:
         origin = source.origin
@@ -123,18 +125,19 @@ class DestinationChooser:
         if not must_keep_key and not self._target.keep_routing_key:
             return by_name
         destination = self._keep_routing_key(queue, received)
-        return destination or Destination(held=WOULD_BE_DROPPED if must_keep_key else CANNOT_KEEP_KEY)
+        if destination.uses_replay_exchange and self._exchanges and (obstacle := self._exchanges.find_obstacle(queue)):
+            optional = f"{CANNOT_KEEP_KEY} {obstacle} Or replay without keeping the key."
+            return Destination(held=f"{WOULD_BE_DROPPED} {obstacle}" if must_keep_key else optional)
+        return destination
 
-    def _keep_routing_key(self, queue: str, received: Address) -> Destination | None:
+    def _keep_routing_key(self, queue: str, received: Address) -> Destination:
         exchanges = self._exchanges
         key = received[1]
         if self._reaches_only(received, queue) and (exchanges is None or exchanges.may_publish(received)):
             return Destination(*received, queue)
         if key == queue.encode():
             return Destination(b"", key, queue)
-        if exchanges is None or exchanges.may_use_replay_exchange(queue):
-            return Destination(name_replay_exchange(queue), key, queue, uses_replay_exchange=True)
-        return None
+        return Destination(name_replay_exchange(queue), key, queue, uses_replay_exchange=True)
 
     def _reaches_only(self, address: Address, queue: str) -> bool:
         if self._paths.find_receivers(address) != {queue}:

@@ -21,18 +21,19 @@ from brokers.messages.peek_report import PeekedMessage
 from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
-from brokers.messages.replay.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Way
+from brokers.messages.replay.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Risk, Way
 from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
-from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.preparation import build_message_preparer
 from brokers.messages.replay.queue_source import describe_replay_refusal
 from brokers.messages.replay.replay_pass import require_no_resource_alarm
+from brokers.messages.replay.risks import RiskCheck
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.selection_filter import ReplayFilter
-from brokers.messages.replay.sources import load_source_finder
+from brokers.messages.replay.sources import SourceFinder, load_source_finder
 from brokers.messages.replay.spec import MessageSelection, Spec
+from brokers.messages.replay.subscribers import SubscriberCheck
 from brokers.messages.replay.target_forecast import forecast_unsendable_messages
 from brokers.messages.replay.target_warnings import (
     add_overflow_warnings,
@@ -48,7 +49,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import UnreachableError
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from brokers.topology.reading import fetch_topology
+from brokers.topology.reading import Topology, fetch_topology
 
 # The sample size. The remaining messages are assumed to be similar.
 EXAMINED_AT_MOST = 5000
@@ -78,7 +79,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
     if plan.method is not PeekMethod.RETURN or plan.may_archive_all:
         why = f"No messages were read. {describe_peek(plan, facts, spec.queue).title}"
-        report = forecast_replay_without_reading(spec, where, total, why)
+        report = forecast_replay_without_reading(spec, broker, where, total, why)
         return replace(report, needs_policy=needs_policy_consent(facts) and Note.UNTESTED_VERSION not in plan.notes)
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
@@ -121,13 +122,20 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     )
 
 
-def forecast_replay_without_reading(spec: Spec, where: tuple[Broker, str], total: int, why: str) -> DryRun:
+def forecast_replay_without_reading(
+    spec: Spec, source: Broker, where: tuple[Broker, str], total: int, why: str
+) -> DryRun:
     """Report what is known from the number of messages alone. Raises BrokerError."""
     lost = ""
     if spec.target.kind == "queue" and not spec.target.keep_routing_key:
         lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
     full = predict_overflow_from_message_count(spec, total, *where)
-    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full)
+    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=_list_queue_risks(spec, source))
+
+
+def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
+    """Return the risks that are known without routing any message."""
+    return RiskCheck(spec, source, source, Topology({}, {}, ())).list_risks()
 
 
 def forecast_replay_of_messages(
@@ -159,7 +167,14 @@ def forecast_replay_from_scan(
     held = Counter(why for digest, number in skipped.items() for why in list(doubts[digest])[:number])
     if not spec.target.requires_publishing:
         stay = tuple(HeldBackCount(*pair) for pair in held.items())
-        return DryRun(count, count, count, stay=stay, size=scanned.selected.size / max(1, count))
+        return DryRun(
+            count,
+            count,
+            count,
+            stay=stay,
+            size=scanned.selected.size / max(1, count),
+            risks=_list_queue_risks(spec, source),
+        )
     unfiltered = msgspec.structs.replace(spec, select=MessageSelection())
     with _open_forecast(unfiltered, source, where, RedeliveryTracker()) as forecast:
         forecast.add_scanned_messages(scanned, skipped, held)
@@ -180,7 +195,7 @@ def _open_forecast(
             connection = stack.enter_context(connect(get_amqp_address(target, vhost), "Warren: dry run"))
             exchanges = TargetExchanges(connection, topology)
         yield _Forecast(
-            source, spec, sources.target_paths, build_message_preparer(spec, target, sources, exchanges), departed
+            source, target, spec, sources, build_message_preparer(spec, target, sources, exchanges), departed
         )
 
 
@@ -197,16 +212,24 @@ class _Forecast:
     """Builds a dry run's report by predicting where each message would be routed."""
 
     def __init__(
-        self, source: Broker, spec: Spec, paths: MessagePaths, preparer: MessagePreparer, departed: RedeliveryTracker
+        self,
+        source: Broker,
+        target: Broker,
+        spec: Spec,
+        sources: SourceFinder,
+        preparer: MessagePreparer,
+        departed: RedeliveryTracker,
     ) -> None:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
         self._spec = spec
-        self._paths = paths
+        self._paths = paths = sources.target_paths
         self._topology = paths.topology
         self._reader = load_content_reader(spec.queue)
         self._preparer = preparer
         self._routes = Routes(paths.topology)
+        self._risks = RiskCheck(spec, source, target, paths.topology)
+        self._subscribers = SubscriberCheck(sources, self._reader)
         self._replay_exchanges: set[str] = set()
         self._safety_copies = 0
         self._rejection_risk = ""
@@ -261,6 +284,7 @@ class _Forecast:
             lost_if_rejected=self._rejection_risk,
             replay_exchanges=tuple(sorted(self._replay_exchanges)),
             safety_copies=self._safety_copies,
+            risks=(*self._subscribers.list_risks(), *self._risks.list_risks()),
             size=self._size / max(1, self._chosen),
             duplicates=tuple(Duplicates(*pair) for pair in (+duplicates).most_common(50)),
             died_in=tuple(sorted(self._died_in - {""})),
@@ -301,6 +325,9 @@ class _Forecast:
         self._died_in.add(source_queue)
         if self._spec.target.kind == "origin" and source_queue:
             self._duplicates.update({(way, queue): count for queue in queues if queue != source_queue})
+        else:
+            self._subscribers.add(message, outgoing.source, queues)
+        self._risks.add(outgoing)
         if self._spec.target.kind in {"queue", "own_queue"} and not self._rejection_risk:
             self._rejection_risk = describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
         if outgoing.destination.uses_replay_exchange:

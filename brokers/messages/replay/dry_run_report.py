@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum
 
 from brokers.messages.replay.changes import Change, KeptHeader
 
@@ -37,6 +38,30 @@ class Duplicates:
 
     queue: str
     count: int
+
+
+class RiskCode(StrEnum):
+    MIXED_SUBSCRIBERS = "mixed_subscribers"
+    UNEXPECTED_SOURCE = "unexpected_source"
+    RETRIES_REFUSED = "retries_refused"
+    RETRIES_UNKNOWN = "retries_unknown"
+    FEDERATED = "federated"
+    AMQP10 = "amqp10"
+
+
+@dataclass(frozen=True, slots=True)
+class Risk:
+    """A warning that holds no message back. `answer` is whether the consumer of `queue` retries by publishing."""
+
+    code: RiskCode
+    title: str
+    detail: str
+    queue: str = ""
+    answer: str = ""
+
+    @property
+    def is_open(self) -> bool:
+        return self.answer != "no"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,3 +105,12 @@ class DryRun:
     replay_exchanges: tuple[str, ...] = ()
     # How many messages would be sent without reaching their source queue, and so get a safety copy.
     safety_copies: int = 0
+    risks: tuple[Risk, ...] = ()
+
+    @property
+    def open_risks(self) -> list[Risk]:
+        return [risk for risk in self.risks if risk.is_open]
+
+    @property
+    def warnings(self) -> list[str]:
+        return [f"{risk.title}. {risk.detail}" for risk in self.open_risks]

@@ -13,6 +13,7 @@ from functools import cache
 from hashlib import blake2b
 from typing import Final
 
+from brokers.messages.errors import ReplayError
 from brokers.messages.replay.claims import Address
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
@@ -25,6 +26,18 @@ _MAX_KEY_CHECKS: Final = 100
 # Nothing has this name or binding key, so deleting it only tests the permission.
 _UNUSED: Final = b".warren-check"
 _RESOURCE_LOCKED: Final = 405
+_HOW_TO_PERMIT: Final = (
+    "Give the management user the configure, write and read permissions on warren.replay.* exchanges, and the write "
+    "permission on the target queue."
+)
+_AT_LIMIT: Final = (
+    "Warren needs an exchange to keep the routing key, but the cluster has reached its cluster_exchange_limit. Delete "
+    "an unused exchange, raise the limit, or replay without keeping the key."
+)
+
+
+class ExchangeLimitError(ReplayError):
+    """RabbitMQ reports this limit only by refusing a declaration, so a dry run can't find it."""
 
 
 def name_replay_exchange(queue: str) -> bytes:
@@ -45,13 +58,14 @@ class TargetExchanges:
         self, connection: Connection, topology: Topology | None = None, on_declare: Callable[[str], None] | None = None
     ) -> None:
         self.exists = cache(self._exists)
-        self.may_use_replay_exchange = cache(self._may_use_replay_exchange)
+        self.find_obstacle = cache(self._find_obstacle)
         self.set_up_replay_exchange = cache(self._set_up_replay_exchange)
         self._topology = topology or Topology({}, {}, ())
         self._on_declare = on_declare
         self._get_channel = connection.get_request_channel
         self._permitted_keys: dict[bytes, set[bytes]] = {}
         self._refused: set[bytes] = set()
+        self._is_at_limit = False
 
     def may_publish(self, address: Address) -> bool:
         exchange, key = address
@@ -82,17 +96,21 @@ class TargetExchanges:
             return True
         return True
 
-    def _may_use_replay_exchange(self, queue: str) -> bool:
-        """Return whether the queue's replay exchange is usable, or could be declared. This changes nothing."""
+    def _find_obstacle(self, queue: str) -> str:
+        """Return why the queue's replay exchange can't be used or declared, and what to do. This changes nothing."""
         exchange = name_replay_exchange(queue)
+        name = exchange.decode()
         router = self._topology.router
         if self._is_set_up(queue):
-            return self.may_publish((exchange, b""))
-        if router.get_destinations(exchange.decode()) or router.get_exchange_type(exchange.decode()) not in {
-            "",
-            "fanout",
-        }:
-            return False  # someone has changed it
+            return "" if self.may_publish((exchange, b"")) else _HOW_TO_PERMIT
+        bound = [place.name for place in router.get_destinations(name)]
+        if any(one.startswith("federation: ") for one in bound):
+            return (
+                f"A downstream federates {name}, and would get the messages too. Exclude warren.replay.* from its "
+                "federation policy, then delete the exchange here."
+            )
+        if bound or router.get_exchange_type(name) not in {"", "fanout"}:
+            return f"Someone has changed the type or bindings of the exchange {name}. Delete the exchange."
         try:
             self._get_channel().delete_unused_exchange(exchange + _UNUSED)
             with suppress(NotFoundError):
@@ -101,20 +119,21 @@ class TargetExchanges:
                 self._get_channel().unbind_queue(queue.encode(), exchange, _UNUSED)
         except BrokerError as error:
             if isinstance(error, ForbiddenError) or error.status == _RESOURCE_LOCKED:
-                return False
+                return _HOW_TO_PERMIT if isinstance(error, ForbiddenError) else "The target queue is exclusive."
             raise
-        return True
+        return ""
 
     def _set_up_replay_exchange(self, queue: str) -> bool:
-        """Declare and bind the queue's replay exchange. Return False if the queue is missing or exclusive."""
+        """Declare and bind the queue's replay exchange. Return False if the queue is missing or exclusive.
+
+        Raises ExchangeLimitError.
+        """
         exchange = name_replay_exchange(queue)
         if self._is_set_up(queue):
             return self.exists(exchange)
         if self._topology.queues and queue not in self._topology.queues:
             return False
-        if self._on_declare:
-            self._on_declare(exchange.decode())
-        self._get_channel().declare_auto_delete_fanout(exchange)
+        self._declare(exchange)
         try:
             self._get_channel().bind_queue(queue.encode(), exchange, b"")
         except BrokerError as error:
@@ -124,6 +143,19 @@ class TargetExchanges:
             self._get_channel().delete_unused_exchange(exchange)
             return False
         return True
+
+    def _declare(self, exchange: bytes) -> None:
+        if self._is_at_limit:
+            raise ExchangeLimitError(_AT_LIMIT)
+        if self._on_declare:
+            self._on_declare(exchange.decode())
+        try:
+            self._get_channel().declare_auto_delete_fanout(exchange)
+        except BrokerError as error:
+            if "exchange limit" not in error.detail:
+                raise
+            self._is_at_limit = True
+            raise ExchangeLimitError(_AT_LIMIT) from error
 
     def _is_set_up(self, queue: str) -> bool:
         name = name_replay_exchange(queue).decode()

@@ -14,9 +14,10 @@ from brokers.messages.replay.batch import (
     SourceMessage,
 )
 from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
-from brokers.messages.replay.exchanges import TargetExchanges
+from brokers.messages.replay.exchanges import ExchangeLimitError, TargetExchanges
 from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
 from brokers.messages.replay.outgoing import Outgoing
+from brokers.messages.replay.risks import RiskCheck
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.rabbitmq.amqp.channel import Channel
 
@@ -53,6 +54,7 @@ class MessageIntake:
         limits: ReplayLimits,
         exchanges: TargetExchanges,
         channel: Channel,
+        risks: RiskCheck,
     ) -> None:
         self.source = source
         self.preparer = preparer
@@ -73,6 +75,7 @@ class MessageIntake:
         self._departures = departures
         self._exchanges = exchanges
         self._channel = channel
+        self._risks = risks
         # The number of this pass's first batch, which makes its publish IDs unique.
         self._first = ledger.get_next_batch_number(job_id)
         self._keys_made = 0
@@ -139,6 +142,8 @@ class MessageIntake:
         outgoing = self.preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
             outcome, note = self._get_initial_outcome(outgoing)
+            if not note:
+                self._risks.add(outgoing)
         masked_id = self._filter.mask_message_id(incoming.raw, outgoing.message_id)
         entry = Entry(
             incoming.digest,
@@ -173,8 +178,15 @@ class MessageIntake:
         if not self._channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
         if outgoing.destination.uses_replay_exchange:
-            if not self._exchanges.set_up_replay_exchange(outgoing.destination.queue):
-                return MessageOutcome.UNROUTABLE, "The target queue does not exist, or is exclusive."
-        elif not self._exchanges.exists(outgoing.exchange):
+            return self._set_up_replay_exchange(outgoing.destination.queue)
+        if not self._exchanges.exists(outgoing.exchange):
             return MessageOutcome.UNROUTABLE, "The exchange does not exist."
         return MessageOutcome.INTENT, ""
+
+    def _set_up_replay_exchange(self, queue: str) -> tuple[MessageOutcome, str]:
+        try:
+            if self._exchanges.set_up_replay_exchange(queue):
+                return MessageOutcome.INTENT, ""
+        except ExchangeLimitError as error:
+            return MessageOutcome.HELD, error.detail
+        return MessageOutcome.UNROUTABLE, "The target queue does not exist, or is exclusive."

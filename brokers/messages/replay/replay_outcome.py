@@ -9,7 +9,8 @@ from brokers.core.text import formats
 from brokers.core.text.formats import format_count
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
-from brokers.messages.replay.result_warnings import format_safety_copies, list_warnings
+from brokers.messages.replay.dry_run_report import RiskCode
+from brokers.messages.replay.result_warnings import describe_risks, format_safety_copies, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import Watch, load_watch
@@ -52,6 +53,8 @@ class ReplayResult:
     headline: str
     detail: str = ""
     warnings: tuple[str, ...] = ()
+    # Scripts get a success, but a page must not show one.
+    is_doubtful: bool = False
 
     @property
     def summary(self) -> str:
@@ -59,7 +62,7 @@ class ReplayResult:
 
     @property
     def tone(self) -> str:
-        return _TONES.get(self.outcome, "notice")
+        return "warning" if self.is_doubtful else _TONES.get(self.outcome, "notice")
 
     @property
     def has_failures(self) -> bool:
@@ -71,6 +74,15 @@ class ReplayResult:
 
 
 def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
+    result = _describe_with_warnings(job, spec)
+    risks = load_state(job.progress).risks
+    if result.outcome is Outcome.SUCCEEDED and RiskCode.RETRIES_REFUSED in risks:
+        headline = f"{format_count(job.counts.get('sent', 0))} sent and acked, result unknown"
+        result = replace(result, headline=headline, detail="", is_doubtful=True)
+    return replace(result, warnings=(*describe_risks(risks), *result.warnings))
+
+
+def _describe_with_warnings(job: Job, spec: Spec) -> ReplayResult:
     counts = job.counts
     result = replace(_describe_job(job, spec), warnings=tuple(list_warnings(counts)))
     if not result.warnings or result.outcome not in {Outcome.SUCCEEDED, Outcome.EMPTY, Outcome.UNKNOWN}:

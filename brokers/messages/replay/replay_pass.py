@@ -21,6 +21,7 @@ from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
 from brokers.messages.replay.preparation import build_message_preparer
 from brokers.messages.replay.put_back import PutBackPreparer
+from brokers.messages.replay.risks import RiskCheck
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder
@@ -117,18 +118,21 @@ class ReplayAttempt:
         exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declared_exchange)
         gate = TargetAvailabilityGuard(self._routes, TargetQueueInspector(self.target, self.target_vhost, publishing))
 
+        risks = RiskCheck(self.spec, self.source, self.target, self._routes.topology)
+
         def save_counts() -> None:
             running.save_progress(counts=self._build_job_counts(mover, total + extra))
             with edit_state(running) as state:
                 state.stall_reason = gate.waits_for or self._throttle.waits_for
                 state.is_waiting_for_consumers = bool(self.monitor.waits_for)
+                state.risks = sorted({*state.risks, *(one.code for one in risks.list_risks() if one.is_open)})
 
         preparer = self._build_preparer(exchanges, publishing)
         undo = UndoWriter(running.job, self.spec)
         mover = MessageMover(
             running,
             MessageIntake(
-                running.job.pk, source, preparer, message_filter, keys, departed, limits, exchanges, publisher
+                running.job.pk, source, preparer, message_filter, keys, departed, limits, exchanges, publisher, risks
             ),
             BatchPublisher(publisher, gate.classify_nack),
             gate,

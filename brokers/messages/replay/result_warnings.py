@@ -5,13 +5,30 @@ No text names the target, because some users may not be allowed to see it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+
+from brokers.messages.amqp10_use import LOST_FIELDS
+from brokers.messages.replay.dry_run_report import RiskCode
 
 _POSSIBLE_LOSS = (
     "Messages may have been lost: a RabbitMQ node restarted or was unreachable, and a classic queue loses its newest "
     "dead letters in a crash. Check the application for unprocessed messages. To prevent this, use a quorum "
     "dead-letter queue or at-least-once dead-lettering."
 )
+_RISKS: dict[str, str] = {
+    RiskCode.RETRIES_REFUSED: (
+        "A consumer’s user may not write to Warren’s replay exchange. If it published retries there, RabbitMQ refused "
+        "them, which Warren can’t see. Check the application’s log."
+    ),
+    RiskCode.RETRIES_UNKNOWN: "Whether the consumers may publish retries to Warren’s replay exchange is unknown.",
+    RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",
+    RiskCode.AMQP10: LOST_FIELDS,
+}
+
+
+def describe_risks(codes: Iterable[str]) -> list[str]:
+    """Return the warnings that change neither the outcome's value nor an exit status."""
+    return [_RISKS[code] for code in codes if code in _RISKS]
 
 
 def list_warnings(counts: Mapping[str, int]) -> list[str]:

@@ -11,6 +11,7 @@ from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.dead_letters.queues import is_named_like_delay_queue
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.rabbitmq.libraries.base import build_queue_origin
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name, is_delay_queue
 from brokers.rabbitmq.libraries.failures import is_rejection
@@ -27,7 +28,7 @@ class Source:
     queue: str
     # The exchange and routing key that the consumer first received, if known.
     received: Address | None = None
-    # The headers name a queue that the topology contradicts, or two queues that both fit.
+    # The headers seem to be inherited, or name two queues that both fit.
     has_conflict: bool = False
     # The x-warren-* headers describe another message.
     has_inherited_headers: bool = False
@@ -35,6 +36,8 @@ class Source:
     was_republished: bool = False
     # The message may belong to another subscriber, whose queue was deleted.
     is_uncertain: bool = False
+    # Only today's topology disagrees with the headers, and it may have changed.
+    is_unexpected: bool = False
 
 
 class _Support(IntEnum):
@@ -111,8 +114,11 @@ class SourceFinder:
         return self._build_source(claims, record, queue, has_conflict=is_undecided)
 
     def _accept(self, claims: Claims, origin: Origin | None, queue: str) -> Source:
-        has_conflict = origin is not None and self._is_contradicted(claims, origin, queue)
-        return self._build_source(claims, origin, queue, has_conflict=has_conflict)
+        if origin is None or not self._is_contradicted(claims, origin, queue):
+            return self._build_source(claims, origin, queue, has_conflict=False)
+        is_inherited = self._seems_inherited(claims, origin)
+        source = self._build_source(claims, origin, queue, has_conflict=is_inherited)
+        return replace(source, is_unexpected=not is_inherited)
 
     def _build_source(self, claims: Claims, origin: Origin | None, queue: str, *, has_conflict: bool) -> Source:
         received = self._find_received_address(claims, origin, queue)
@@ -282,11 +288,23 @@ class SourceFinder:
             return bool(self._namesakes) and not self._list_candidates(origin)
         if queue not in self._topology.queues or self._rate(claims, queue, origin.routing_key):
             return False
-        if self._namesakes or claims.arrival[1].decode(errors="replace") in self._related:
+        if self._is_addressed_by_name(claims):
             return True
         address = self.paths.get_dead_letter_address(queue, origin.routing_key)
         cannot_dead_letter = bool(origin.reason) and address is None
         return bool(self._related) and (cannot_dead_letter or self._fails_elsewhere(queue, origin.routing_key))
+
+    def _seems_inherited(self, claims: Claims, origin: Origin) -> bool:
+        """Return whether more than today's routes shows that a contradicted claim is about another message."""
+        if origin in claims.deaths:
+            # After a retry, a consumer got the message, and can have copied its headers.
+            last = claims.deaths[0]
+            return last.reason == "expired" and origin.queue in self._find_next_queues(last)
+        # So did the consumer of a replay, or of a retry queue's messages.
+        return bool(claims.history or claims.deaths) or self._is_addressed_by_name(claims)
+
+    def _is_addressed_by_name(self, claims: Claims) -> bool:
+        return bool(self._namesakes) or claims.arrival[1].decode(errors="replace") in self._related
 
     def _fails_elsewhere(self, queue: str, key: bytes) -> bool:
         """Return whether an unrelated queue has its own place for failures. A retry loop is none."""
@@ -373,5 +391,10 @@ def load_source_finder(source: Broker, spec: Spec, target_topology: Topology) ->
     if target.vhost in {None, spec.vhost} and target.broker_id in {None, source.pk}:
         return SourceFinder(spec.queue, target_topology)
     if target.kind in {"own_queue", "origin"} or target.keep_routing_key:
-        return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology)
+        try:
+            return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology)
+        except (NotFoundError, ForbiddenError, NoVhostPermissionsError):
+            # An archive outlives its vhost.
+            if not spec.from_archive:
+                raise
     return SourceFinder(spec.queue, Topology({}, {}, ()), target_topology)

@@ -167,6 +167,8 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     allow_policy: bool = False
     # The most replayed messages that may be waiting in a target queue.
     max_backlog: int | None = None
+    # The protection doesn't apply to a target without consumers, because the messages are only being moved.
+    fills_idle_target: bool = False
     # Keyed by path. See `header_edits`.
     header_edits: Mapping[str, HeaderAction] = {}
     # The job keeps an undo copy of each message that it removes, and pauses if it can't.

@@ -37,6 +37,8 @@ class ReplayState(msgspec.Struct):
     archived_at_limit: int = msgspec.field(default=0, name="at_limit")
     # The exchanges that the replay declared to keep routing keys.
     declared_exchanges: list[str] = []
+    # The `RiskCode` of each risk that applied to the messages.
+    risks: list[str] = []
 
     has_lost_connection: bool = msgspec.field(default=False, name="lost_connection")
     # Such a safety copy has no ledger entry, and can stand for an identical message that was never sent.

@@ -146,7 +146,14 @@ def summarize_group(content: Content) -> GroupSummary:
     name, _, rest = group.title.partition(": ") if group.exception else (group.title, "", "")
     message = " ".join(failure.message[:_MAX_MESSAGE].split()) or rest
     return GroupSummary(
-        name, group.title, message, group.exception, group.source_queue, group.message_type, group.reason
+        name,
+        group.title,
+        message,
+        group.exception,
+        group.source_queue,
+        group.message_type,
+        group.reason,
+        listener=group.listener,
     )
 
 

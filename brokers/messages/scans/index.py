@@ -55,6 +55,7 @@ class GroupSummary(msgspec.Struct, frozen=True):
     # How many variants the remaining messages have, and the exception text that they all share.
     variants: int = 0
     shared_text: str = ""
+    listener: str = ""
 
     @property
     def heading(self) -> str:

@@ -38,7 +38,7 @@ class ScanOutdatedError(store.ScanUnavailableError):
 
     def __init__(self) -> None:
         super().__init__(
-            "Warren is applying new masking or decoding settings to this scan. Try again in a few seconds."
+            "Warren is updating this scan after an upgrade or a change to the message settings. Try again shortly."
         )
 
 
@@ -74,7 +74,9 @@ def refresh_scan(scan: Scan) -> Scan:
             and "scan" in last.params
             and clock.now_ms() - last.created_ms < _RETRY_MS
         ):
-            raise store.ScanUnavailableError("Warren could not apply new masking or decoding settings to this scan.")
+            raise store.ScanUnavailableError(
+                "Warren could not update this scan for its current version and message settings."
+            )
         with suppress(jobs.BusyError):
             _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
         raise ScanOutdatedError

@@ -212,6 +212,7 @@ def _encode_queue_details(
     unmeasured = find_queues_without_channel_statistics(declared.consumers, declared.channels)
     counted = detect_amqp091_only_queues(declared.consumers or ())
     clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
+    amqp10 = {(one.queue.vhost, one.queue.name) for one in declared.consumers or () if one.uses_amqp10}
     holders = find_main_holders(declared.consumers or (), declared.channels or (), declared.client_names_by_connection)
     super_streams = map_partitions_to_super_streams(declared)
     libraries = LibraryRecognizer(declared)
@@ -244,6 +245,7 @@ def _encode_queue_details(
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
             last_clients=clients.get(name, stored.last_clients),
+            has_amqp10_consumers=name in amqp10 or (stored.has_amqp10_consumers and name not in clients),
             consumers_counted=counted.get(name),
             library_pattern=library.pattern,
             spare_prefetch=library.spare_prefetch,

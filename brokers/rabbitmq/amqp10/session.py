@@ -121,7 +121,7 @@ class Session:
         if self._wait_for_performative(_SASL_OUTCOME)[0].get_field(0) != 0:
             raise build_login_refused_error(address, login, "authentication failed")
         self._exchange_protocol_headers(_AMQP)
-        properties = {Symbol(NONCE_PROPERTY): nonce}
+        properties = {Symbol(NONCE_PROPERTY): nonce, Symbol("connection_name"): name}
         self._send_performative(_OPEN, [name, f"vhost:{address.vhost}", _FRAME_MAX, *[None] * 6, properties])
         try:
             self._wait_for_performative(_OPEN)

@@ -20,6 +20,14 @@ _UNINDENTED_LINE: Final = re.compile(r"\n(\S[^\n]*)")
 _FRAME: Final = re.compile(r"\n[ \t]+at ")
 # Spring Cloud Stream 5 records this text for every failure. Only the trace has the application's error.
 _RETRY_WRAPPER: Final = "Retry policy for operation "
+# Spring AMQP quotes the method's signature, or lists it after a failed conversion.
+_LISTENER: Final = re.compile(r"(?:Listener method '|\nMethod \[)(?:[^\n(]{0,500} )?([\w.$-]{1,300})[(']")
+
+
+def find_listener(trace: str) -> str:
+    """Return the listener method that a stack trace names, such as `shop.Search.index`, or ""."""
+    match = _LISTENER.search(trace) if "ListenerExecutionFailedException" in trace[:LONGEST] else None
+    return match[1] if match else ""
 
 
 def complete_failure(failure: Failure) -> Failure:

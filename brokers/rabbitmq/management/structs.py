@@ -246,6 +246,11 @@ class Consumer(ApiStruct, frozen=True, kw_only=True):
     arguments: MaybeDict = None
 
     @property
+    def uses_amqp10(self) -> bool:
+        """Such a consumer has no channel, and its tag is its link's handle (RabbitMQ 4)."""
+        return self.consumer_tag.isdigit() and not self.channel.name
+
+    @property
     def channel(self) -> ChannelDetails:
         """The channel details. All values are None if the broker reports none."""
         return self.channel_details if isinstance(self.channel_details, ChannelDetails) else ChannelDetails()

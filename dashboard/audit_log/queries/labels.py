@@ -82,6 +82,7 @@ _LABELS: Final = {
     "letters.stop_publish": "Stop publishing a file",
     "letters.put_back": "Put back messages",
     "letters.erase": "Erase message copies",
+    "letters.answer_retries": "Record how a consumer retries",
     "letters.disable_undo": "Continue without undo",
     "letters.replay": "Replay messages",
     "letters.save_header_edit": "Save header edit",

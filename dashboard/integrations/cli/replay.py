@@ -156,6 +156,7 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
     if report["lost_if_rejected"]:
         yield f"Messages that are rejected again will be lost: {report['lost_if_rejected']}"
     yield from report["full"]
+    yield from report.get("warnings", ())
     if warning := report.get("redelivery_warning"):
         yield warning
     yield from _describe_message_changes(report)

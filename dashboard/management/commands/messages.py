@@ -13,6 +13,7 @@ from itertools import chain
 from django.core.management.base import CommandError
 
 from brokers.core.text_encoding import FileError
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.export import to_peeked_message
@@ -104,6 +105,8 @@ class _LocalTransport:
         notes = [describe_new_copies(report.safety_copies)]
         if not report.archived:
             notes.append(describe_collected(queue[0].pk, options.vhost, options.queue, PEEK_ADVICE))
+        else:
+            notes.append(describe_amqp10_loss(queue[0].pk, options.vhost, options.queue))
         if not report.order_kept and not report.fewer:
             notes.append(REORDERED)
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)

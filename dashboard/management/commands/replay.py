@@ -45,7 +45,8 @@ class Command(LocalFlowCommand):
         preview = preview_replay(broker, request, report)
         token = issue_confirmation_token(actor, preview)
         return {
-            **msgspec.to_builtins(report),
+            **{name: value for name, value in msgspec.to_builtins(report).items() if name != "risks"},
+            "warnings": report.warnings,
             "redelivery_warning": preview.warning,
             "undo": preview.undo,
             "confirmation": token,

@@ -85,6 +85,7 @@ class ReplayRequest:
     pause_on_failures: bool = False
     allow_policy: bool = True
     max_backlog: int | None = None
+    fills_idle_target: bool = False
     keep_routing_key: bool = False
     header_edits: Mapping[str, HeaderChoice] = field(default_factory=dict)
     # The messages that `select.from_scan` stands for.
@@ -232,6 +233,7 @@ class ReplayRequest:
             pause_on_failures=self.pause_on_failures,
             allow_policy=self.allow_policy,
             max_backlog=self.max_backlog,
+            fills_idle_target=self.fills_idle_target,
             header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )
 

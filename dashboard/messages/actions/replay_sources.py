@@ -71,7 +71,7 @@ class ReplaySource:
             why = "No messages were read." if self.ready else ""
             with convert_broker_errors(access.actor.rights, target):
                 return forecast_replay_without_reading(
-                    request.job_spec, (target, request.target_vhost), self.ready, why
+                    request.job_spec, access.broker, (target, request.target_vhost), self.ready, why
                 )
         if not request.away:
             record_scan_view_in_audit_log(access.actor, self.found.scan)

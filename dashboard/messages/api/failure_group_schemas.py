@@ -79,6 +79,7 @@ class FailureGroupItem(Schema):
     exception: str = Field(description="The exception's full type name. Empty if the messages have none.")
     message: str = Field(description="The exception message of the latest failure.")
     source_queue: str
+    listener: str = Field(description="The listener that the stack trace names. Empty if it names none.")
     message_type: str
     reason: str = Field(description="RabbitMQ's dead-letter reason. Empty if a client published the messages.")
     owner: str | None = Field(description="The name of the owning team.")
@@ -238,7 +239,7 @@ def serialize_scan(scan: Scan, remaining: int) -> dict[str, Any]:
 
 def serialize_failure_group(row: DeadLetterGroupRow) -> dict[str, Any]:
     scan, scanned = row.scan, row.scanned
-    described = ("title", "exception", "message", "source_queue", "message_type", "reason")
+    described = ("title", "exception", "message", "source_queue", "listener", "message_type", "reason")
     return {
         "key": row.key,
         "broker_id": scan.broker_id,

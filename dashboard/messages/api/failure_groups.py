@@ -71,7 +71,7 @@ class FailureGroups(Page[shapes.FailureGroupItem]):
     """One page of groups of failed messages."""
 
     updating_scans: int = Field(
-        description="Scans that are left out while Warren applies new masking or decoding settings."
+        description="Scans that are left out while Warren updates them for a new version or new settings."
     )
 
 

@@ -155,6 +155,7 @@ class Taken(Schema):
     )
     doubtful: int = Field(description="The `ids` that may be duplicates because of a crash.")
     fewer: str
+    warning: str = Field(description="Names the fields that are lost if AMQP 1.0 clients use the queue.")
 
 
 class Publish(StrictSchema):

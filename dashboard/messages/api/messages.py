@@ -11,6 +11,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router
 
 from brokers.messages import archiving
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.content.reading import load_content_reader, validate_message_is_unmasked
 from brokers.messages.models import ArchivedMessage, Place
@@ -124,7 +125,13 @@ def archive_queue_messages(
         archived = acting.archive_messages(
             get_api_actor(request), broker, place, queue, body.count, at_most_s=_ARCHIVE_WITHIN_S
         )
-    return shapes.Taken(ids=archived.ids, again=archived.again, doubtful=archived.doubtful, fewer=archived.fewer)
+    return shapes.Taken(
+        ids=archived.ids,
+        again=archived.again,
+        doubtful=archived.doubtful,
+        fewer=archived.fewer,
+        warning=describe_amqp10_loss(broker.pk, place, queue),
+    )
 
 
 @router.delete(

@@ -218,7 +218,9 @@ class DryRunAnswer(Schema):
     duplicates: list[DuplicatesShown] = Field(
         description="Queues that would receive duplicates, because another queue dead-lettered the messages."
     )
-    warnings: list[str] = Field(description="Unclear values in the request, and how they were read.")
+    warnings: list[str] = Field(
+        description="Risks for the application, and how unclear values in the request were read."
+    )
     collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
     confirmation: str = Field(
         description="Send this token as `confirmation` to move no more messages than this dry run counted. It also "

@@ -133,7 +133,9 @@ class ReplayItem(Schema):
 class StartedReplay(ReplayItem):
     """A replay that was just started."""
 
-    warnings: list[str] = Field(description="Unclear values in the request, and how they were read.")
+    warnings: list[str] = Field(
+        description="Risks for the application, and how unclear values in the request were read."
+    )
     collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
 
 

@@ -15,6 +15,7 @@ from ninja import Query, Router, Status
 
 from brokers.core.units.quantities import find_decimal_warning
 from brokers.jobs.services import JobError
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.scans.job import refresh_scan
@@ -117,6 +118,7 @@ def start_replay(
             dry_run = replays.simulate_replay(access, spec)
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
+            warnings += dry_run.warnings
             fields = {
                 **asdict(dry_run),
                 "redelivery_warning": preview.warning,
@@ -138,6 +140,8 @@ def start_replay(
     except (JobError, ScanUnavailableError) as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
+    if not spec.from_archive and (loss := describe_amqp10_loss(broker.pk, spec.vhost, spec.queue)):
+        warnings.append(loss)
     started = serialize_replay(get_replay_or_404(request, job.pk))
     return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=collected_note))
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from django import forms
 from django.http import QueryDict
 
 from brokers.core.nul_characters import remove_nul_characters
+from brokers.messages.replay.dry_run_report import Risk, RiskCode
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, HeaderAction, MessageSelection
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
@@ -43,7 +44,15 @@ _TARGETS: Final = (
 )
 _FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "header_value", "text")
 _MORE_OPTIONS: Final = (*_FILTERS, "first", "rate", "canary", "stop_after", "to_broker", "to_vhost", "often")
+_RETRIES_FIELD: Final = re.compile(r"retries\.((?:(?!00)[0-9a-f]{2}){1,255})")
 _DEFAULTS: Final = {"keep_routing_key": "on", "pause_on_failures": "on", "limit_backlog": "on"}
+
+
+class RetryQuestion(NamedTuple):
+    queue: str
+    field: str
+    answer: str
+    is_saved: bool
 
 
 def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
@@ -136,6 +145,27 @@ class ReplayForm(Form):
         choices = self.header_choices.items()
         return {path: _HEADER_EDITS_TO_SAVE[choice] for path, choice in choices if choice in _HEADER_EDITS_TO_SAVE}
 
+    @property
+    def retry_answers(self) -> dict[str, str]:
+        """Whether each queue's consumer retries by publishing."""
+        return {
+            bytes.fromhex(match[1]).decode(errors="replace"): value
+            for name, value in self.data.items()
+            if (match := _RETRIES_FIELD.fullmatch(name)) and value in {"yes", "no"}
+        }
+
+    def list_retry_questions(self, risks: Iterable[Risk]) -> list[RetryQuestion]:
+        saved = {risk.queue: risk.answer for risk in risks if risk.code is RiskCode.RETRIES_REFUSED}
+        return [
+            RetryQuestion(queue, f"retries.{queue.encode().hex()}", self.retry_answers.get(queue, answer), bool(answer))
+            for queue, answer in saved.items()
+        ]
+
+    @property
+    def has_open_questions(self) -> bool:
+        """The preview has a hidden field for each answer that it needs."""
+        return any(name.removeprefix("asks.") not in self.data for name in self.data)
+
     def clean(self) -> None:
         values = self.cleaned_data
         if values["header_value"] and not values["header"]:
@@ -187,7 +217,12 @@ class ReplayForm(Form):
             case "own_queue":
                 return replace(request, to_own_queue=True, keep_routing_key=values["keep_routing_key"])
             case "queue":
-                return replace(request, to_queue=values["to_queue"], keep_routing_key=values["keep_routing_key"])
+                return replace(
+                    request,
+                    to_queue=values["to_queue"],
+                    keep_routing_key=values["keep_routing_key"],
+                    fills_idle_target=True,
+                )
             case "exchange":
                 return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
         return request

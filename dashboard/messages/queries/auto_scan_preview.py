@@ -15,6 +15,7 @@ from brokers.core.text.formats import format_duration
 from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
 from brokers.findings.health.duplicate_clusters import is_same_cluster
 from brokers.messages import facts
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.auto_scans import safety
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import checks, monitor, retention
@@ -60,6 +61,7 @@ class QueuePreview:
     # Which other readers Warren can't detect, and why.
     unknown_readers: str = ""
     limits: str = ""
+    amqp10_warning: str = ""
 
     @property
     def other_reader(self) -> str:
@@ -165,6 +167,7 @@ class _Checker:
             readers=find_readers(self._session, row, info),
             unknown_readers=self._describe_unknown_readers(info),
             limits=monitor.describe_limits(info),
+            amqp10_warning=describe_amqp10_loss(self._broker.pk, vhost, name),
         )
 
     def _describe_unknown_readers(self, info: facts.QueueInfo) -> str:

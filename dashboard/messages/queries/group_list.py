@@ -69,7 +69,14 @@ class DeadLetterGroupRow:
     def matches_search(self, text: str) -> bool:
         """Return whether the search text occurs in the error, message type, queue names or team name, ignoring case."""
         summary = self.summary
-        parts = summary.title, summary.message, summary.exception, summary.message_type, summary.source_queue
+        parts = (
+            summary.title,
+            summary.message,
+            summary.exception,
+            summary.message_type,
+            summary.source_queue,
+            summary.listener,
+        )
         return text.casefold() in "\n".join((*parts, self.scan.queue, self.team.name if self.team else "")).casefold()
 
 

@@ -54,6 +54,7 @@ class ScanSelection:
         filters = {
             "Failure group": self.title,
             "Failed in": self.source_queue,
+            "Listener": self.find_only_listener(),
             "Message type": self.message_type,
             "Filter": selection.field and f"{selection.field} = {describe_values(selection.values)}",
             "Containing": selection.text,
@@ -72,6 +73,16 @@ class ScanSelection:
             return [("Archived from", self.scan.queue), *self.filters]
         scanned = formats.format_time_with_seconds(self.selected.scanned_ms, now_ms=clock.now_ms())
         return [("Queue", self.scan.queue), *self.filters, ("Scanned", scanned)]
+
+    def find_only_listener(self) -> str:
+        """Return the listener in which all selected messages failed, or ""."""
+        found = ""
+        for group in self.scan.groups.filter(group__key__in=self.selected.group_keys).iterator(10):
+            listener = load_summary(self.scan, group).listener
+            if not listener or found not in {"", listener}:
+                return ""
+            found = listener
+        return found
 
     def find_last_failure_timestamp(self) -> int | None:
         """Return the last time that one of the selected messages' errors occurred, in Unix seconds.

@@ -15,6 +15,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.space import load_settings
 from brokers.messages.archive_notes import count_restored_messages
@@ -47,6 +48,7 @@ from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
+from dashboard.messages.views.amqp10 import require_amqp10_consent
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
 
@@ -90,6 +92,7 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     back_url = next_url or build_dead_letters_url(broker.pk, queue.vhost, queue.name)
     try:
         if shown := parse_whole_number(request.POST.get("shown")):
+            require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
             job = start_audited_replay(access, replace(move, first=shown))
             return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
@@ -100,6 +103,7 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     if not count:
         return render_action_error(request, "Archive", "The queue has no ready messages.", back_url)
     context = {"broker": broker, "queue": queue, "count": count, "facts": [("Queue", queue.name)], "back_url": back_url}
+    context["amqp10_warning"] = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
     return render(request, "messages/move_to_archive.html", context)
 
 

@@ -16,6 +16,7 @@ from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.archive.contents import read_content
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
@@ -49,6 +50,7 @@ from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import find_selected_messages, read_param
+from dashboard.messages.views.amqp10 import require_amqp10_consent
 
 _TITLE = "Edit and replay"
 _NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}
@@ -92,6 +94,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         keeps_key = form.cleaned_data["keep_routing_key"]
         replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
         try:
+            if not original.is_archived:
+                require_amqp10_consent(request, broker.pk, vhost, original.queue)
             if form.cleaned_data["remove_original"]:
                 _require_promised_undo(request, replay)
                 return redirect("pages:replay", start_audited_replay(access, replay).pk)
@@ -110,6 +114,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         "json_form": InvalidJsonForm(request.POST) if json_error else None,
         "undo": build_undo_notice(rights, check_undo()),
         "problem": problem,
+        "amqp10_warning": "" if original.is_archived else describe_amqp10_loss(broker.pk, vhost, original.queue),
         "back_url": back_url,
         "queues": list_target_queue_names(broker.pk, vhost, original.queue),
         "saved_edits": load_header_edits(broker, vhost, original.queue).items(),

@@ -32,7 +32,7 @@ from dashboard.common.confirmations.views import (
 )
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.ids import parse_id
-from dashboard.messages.actions import replays, saved_header_edits, scans
+from dashboard.messages.actions import replay_choices, replays, saved_header_edits, scans
 from dashboard.messages.actions.replay_authorization import ReplayAccess, authorize_replay
 from dashboard.messages.actions.replay_confirmation import forecast_undo, preview_replay
 from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
@@ -48,7 +48,7 @@ from dashboard.messages.queries.replays.message_changes import build_message_cha
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
 from dashboard.messages.queries.replays.undo import UndoNotice, build_undo_notice
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
-from dashboard.messages.queries.selected import is_archive_requested, read_param
+from dashboard.messages.queries.selected import ScanSelection, is_archive_requested, read_param
 from dashboard.messages.views.selection_actions import render_action_error
 
 _SALT: Final = "dry run summary"
@@ -111,6 +111,8 @@ class _ReplayDialog:
         self.read_notice: PeekNotice | None = None
         self.preview: _Preview | None = None
         self.is_loading = False
+        self.listener_queue = ""
+        self.lacks_answer = False
         self.hint = ""
         self.problem = ""
 
@@ -175,9 +177,16 @@ class _ReplayDialog:
         if self.scan_status.progress:
             return  # the scan is holding the messages, so the queue looks empty
         self.source = find_replay_source(self._rights, self._broker, self._params)
+        if self.source.found and not self.away:
+            self._preselect_listener_queue(self.source.found)
         if self.source.outdated_count or (self.source.ready and not self.source.has_preview):
             sees_all = self._rights.can_see_whole_broker(self._broker.pk)
             self.read_notice = fetch_peek_notice(*place, MAX_MESSAGES, "", sees_all_vhosts=sees_all)
+
+    def _preselect_listener_queue(self, found: ScanSelection) -> None:
+        self.listener_queue = replay_choices.load_listener_queue(found)
+        if self.listener_queue and "to" not in self._params:
+            self.form.data = {**self.form.data, "to": "queue", "to_queue": self.listener_queue}
 
     def _preview_or_start(self) -> HttpResponse | None:
         if self.scan_status.progress or not self.form.is_valid():
@@ -191,18 +200,26 @@ class _ReplayDialog:
             self.hint = "Enter a queue name."
         elif self.source.is_free_to_read and self._request.method == "GET":
             self.is_loading = True
-        elif self._step == "start" and "confirmation" in self._request.POST:
+        elif self._step == "start" and "confirmation" in self._request.POST and not self.form.has_open_questions:
             try:
                 return self._start(replay)
             except ConfirmationRequiredError as error:
                 self.preview = self._build_preview(replay, error.reason)
         else:
+            self.lacks_answer = self._step == "start" and self.form.has_open_questions
             self.preview = self._build_preview(replay)
         return None
 
     def _start(self, replay: ReplayRequest) -> HttpResponse:
         consent = parse_posted_confirmation(self._request)
+        found = self.source.found
+        listener = found.find_only_listener() if found else ""
+        # The job reads the answers.
+        target = replay.to_broker or self._broker
+        replay_choices.save_retry_answers(self._actor, target, replay.target_vhost, self.form.retry_answers)
         job = replays.start_audited_replay(self._access, replay, _load_summary(self._request), consent)
+        if found:
+            replay_choices.save_listener_queue(found, listener, replay)
         for header, action in self.form.header_edits_to_save.items():
             saved_header_edits.save_header_edit(self._actor, self._broker, self.vhost, self.queue, header, action)
         return redirect("pages:replay", job.pk)
@@ -254,6 +271,7 @@ class _ReplayDialog:
             "changes": build_message_changes(report, self.form.header_choices, saved),
             "queues": list_target_queue_names(self._broker.pk, self.vhost, self.queue),
             "vhosts": targets.vhosts,
+            "retry_questions": self.form.list_retry_questions(report.risks),
         }
         status = HTTPStatus.UNPROCESSABLE_ENTITY if self._step == "start" else HTTPStatus.OK
         return render(self._request, "messages/replays/dialog.html", context, status=status)

@@ -22,6 +22,7 @@ from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
 from brokers.messages import archiving
+from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
@@ -53,6 +54,7 @@ from dashboard.messages.queries.peek_callout import (
     parse_message_count,
     parse_peek_count,
 )
+from dashboard.messages.views.amqp10 import require_amqp10_consent
 from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queues.views.header import build_header_context
 
@@ -167,6 +169,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
         raise ActionRefusedError(
             "Archiving takes the first messages, whatever they contain. Clear the text filter first."
         )
+    require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
     actor = get_request_actor(request)
     if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
         check_no_active_replay(broker, queue.vhost, queue.name)
@@ -231,6 +234,8 @@ def _render_messages_tab(
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
     }
+    if problem and request.POST.get("do") == "take":
+        context["amqp10_warning"] = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
     context.update(build_header_context(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "messages/queue.html", context, status=status)

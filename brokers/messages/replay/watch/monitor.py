@@ -147,7 +147,7 @@ class ReplayMonitor:
         is_due = now >= self._measure_at
         if is_due:
             self._measure()
-        allowed, slowest = min((self._count_allowed_for(flow, now), name) for name, flow in self._flows.items())
+        allowed, slowest = min((self._count_allowed_for(name, now), name) for name in self._flows)
         if is_due:
             self._interval_s = _MIN_INTERVAL_S if allowed >= _FAST else min(2 * self._interval_s, _MAX_INTERVAL_S)
             # Spend at most half the time measuring.
@@ -354,7 +354,10 @@ class ReplayMonitor:
             return 0
         return sample.ready + removed
 
-    def _count_allowed_for(self, flow: TargetFlow, now: float) -> int:
+    def _count_allowed_for(self, queue: str, now: float) -> int:
+        flow = self._flows[queue]
+        if self._spec.fills_idle_target and not (self._watch.targets[queue].consumers or flow.acks):
+            return sys.maxsize
         limits = []
         if self._spec.max_backlog:
             limits.append(flow.count_allowed_by_backlog(self._spec.max_backlog, now))

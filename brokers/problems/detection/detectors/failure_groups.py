@@ -21,6 +21,7 @@ from brokers.findings.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.auto_scans.collected import get_collected_queues
+from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
 from brokers.messages.scans.store import get_usable_scans
 from brokers.problems.detection.detector import Context, Detector, Result
@@ -79,7 +80,11 @@ def _clear_outdated_states(scope: Q, now_ms: int) -> None:
         group=OuterRef("pk"), kind__in=[*moves, GroupEvent.Kind.DELETED], at_ms__gte=OuterRef("state_ms")
     )
     last_removal = Coalesce(Subquery(removals.order_by("-at_ms", "-pk").values("kind")[:1]), Value(""))
-    gone = Q(Exists(complete), ~Exists(remaining), ~Q(last_removal__in=moves))
+    # An upgrade that splits a group hasn't removed its messages.
+    alike = {f"group__{name}": OuterRef(name) for name in ("broker", "vhost", "queue", "title")}
+    successors = ScanGroup.objects.filter(**alike, scan__in=get_usable_scans(), count__gt=0)
+    was_split = Q(Exists(successors), grouping_version__lt=VERSION)
+    gone = Q(Exists(complete), ~Exists(remaining), ~was_split, ~Q(last_removal__in=moves))
     groups = FailureGroup.objects.filter(scope, stored_state__in=_TITLES).alias(last_removal=last_removal)
     outdated = groups.filter(gone | Q(detected_ms__lt=now_ms - NEW_DAYS * DAY_MS))
     if outdated.exists():

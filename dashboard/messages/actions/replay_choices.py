@@ -1,0 +1,46 @@
+"""Remembers what a user answered in the replay dialog. `authorize_replay` has checked the permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from brokers.messages.replay.choices import RETRIES, build_listener_subject, load_choice, save_choice
+from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.queries.selected import ScanSelection
+
+
+def load_listener_queue(found: ScanSelection) -> str:
+    """Return the queue that was last chosen for the selection's only listener, or ""."""
+    scan = found.scan
+    listener = found.find_only_listener()
+    return listener and load_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener))
+
+
+def save_listener_queue(found: ScanSelection, listener: str, replay: ReplayRequest) -> None:
+    """Parking messages, or sending them elsewhere for a test, says nothing about the listener's queue."""
+    scan = found.scan
+    is_elsewhere = replay.to_broker not in {None, scan.broker} or replay.target_vhost != scan.vhost
+    queue = "" if replay.to_own_queue else replay.to_queue
+    if listener and queue is not None and not is_elsewhere and not is_named_like_dead_letter_queue(queue):
+        save_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener), queue)
+
+
+def save_retry_answers(actor: Actor, broker: Broker, vhost: str, answers: Mapping[str, str]) -> None:
+    for queue, answer in answers.items():
+        if answer == load_choice(broker.pk, vhost, queue, RETRIES):
+            continue
+        with act(
+            actor,
+            "letters.answer_retries",
+            needs=None,
+            permission=Permission.REPLAY,
+            broker=broker,
+            vhost=vhost,
+            subject=queue,
+            intent={"retries_by_publishing": answer},
+        ):
+            save_choice(broker.pk, vhost, queue, RETRIES, answer)
