@@ -147,7 +147,9 @@ def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> lis
     return ids
 
 
-def iter_loaded_messages(ids: Iterable[int], max_count: int = 500) -> Iterator[ArchivedMessage]:
+def iter_loaded_messages(
+    ids: Iterable[int], max_count: int = 500, *, skips_damaged: bool = True
+) -> Iterator[ArchivedMessage]:
     """Yield the messages with these IDs that still have content, oldest first. Raises ArchiveUnreadableError."""
     ordered = sorted(ids)
     rows = ArchivedMessage.objects.order_by("pk")
@@ -155,7 +157,7 @@ def iter_loaded_messages(ids: Iterable[int], max_count: int = 500) -> Iterator[A
     while wanted := ordered[start : start + max_count]:
         batch = select_batch_ids(rows.filter(match_ids(wanted)), max_count)
         start += wanted.index(batch[-1]) + 1 if batch else max_count
-        yield from load_contents(rows.filter(match_ids(batch)))
+        yield from load_contents(rows.filter(match_ids(batch)), skips_damaged=skips_damaged)
 
 
 def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:

@@ -8,6 +8,7 @@ from typing import Final, TypeVar
 
 import msgspec
 import zstandard
+from cryptography.exceptions import InvalidTag
 from cryptography.fernet import InvalidToken
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.conf import settings
@@ -35,9 +36,22 @@ def seal(cipher: AESGCM, value: object) -> bytes:
 
 def unseal(cipher: AESGCM, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Reverse `seal`. Raises InvalidTag if the data is damaged."""
+    return msgspec.msgpack.decode(zstandard.decompress(_decrypt(cipher, sealed)), type=kind)
+
+
+def is_intact(cipher: AESGCM, sealed: bytes | memoryview) -> bool:
+    try:
+        _decrypt(cipher, sealed)
+    except InvalidTag:
+        return False
+    return True
+
+
+def _decrypt(cipher: AESGCM, sealed: bytes | memoryview) -> bytes:
     data = memoryview(sealed)
-    packed = cipher.decrypt(data[:_NONCE_SIZE], data[_NONCE_SIZE:], None)
-    return msgspec.msgpack.decode(zstandard.decompress(packed), type=kind)
+    if len(data) < _NONCE_SIZE:
+        raise InvalidTag
+    return cipher.decrypt(data[:_NONCE_SIZE], data[_NONCE_SIZE:], None)
 
 
 @lru_cache(maxsize=256)

@@ -28,6 +28,14 @@ class ArchiveUnreadableError(ContentUnavailableError):
     """Stored messages can't be decrypted. They are kept."""
 
 
+class SegmentDamagedError(ArchiveUnreadableError):
+    """A segment doesn't decrypt although its key is available."""
+
+    def __init__(self, detail: str, segment_id: int) -> None:
+        super().__init__(detail)
+        self.segment_id = segment_id
+
+
 class MessageGoneError(ContentUnavailableError):
     """The message left the archive while it was being loaded."""
 

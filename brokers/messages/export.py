@@ -93,6 +93,6 @@ def _archive_and_export_messages(
     broker: Broker, vhost: str, queue: str, max_count: int, spool: Spool, by_whom: str
 ) -> ExportReport:
     archived = archiving.archive_messages(broker, vhost, queue, max_count, by_whom)
-    for row in iter_loaded_messages(archived.ids):
+    for row in iter_loaded_messages(archived.ids, skips_damaged=False):
         spool.add(to_peeked_message(spool.count + 1, row))
     return ExportReport(len(archived.ids), len(archived.ids), archived.fewer, safety_copies=archived.again)

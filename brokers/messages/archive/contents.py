@@ -20,6 +20,8 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 NO_PLAIN_CONTENT: Final = {"plain_exchange": b"", "plain_routing_key": b"", "plain_properties": b"", "plain_body": b""}
 # A row outlives its content, so that Warren recognizes the message if a broker's crash brings it back.
 DEPARTED_KEPT_MS: Final = 30 * clock.DAY_MS
+# A note that keeps a restore from bringing the message back. It is stored, so never reword it.
+ERASED: Final = "Erased."
 _BATCH: Final = 500
 
 # A broker's ID, a vhost and a queue's name.
@@ -38,7 +40,7 @@ def read_content(row: ArchivedMessage) -> RawMessage:
     return row.loaded_content
 
 
-def load_contents(messages: Iterable[ArchivedMessage]) -> list[ArchivedMessage]:
+def load_contents(messages: Iterable[ArchivedMessage], *, skips_damaged: bool = False) -> list[ArchivedMessage]:
     """Decrypt each segment once, and return the rows that still have content. Raises ArchiveUnreadableError."""
     rows = list(messages)
     by_segment: defaultdict[int, list[ArchivedMessage]] = defaultdict(list)
@@ -49,7 +51,9 @@ def load_contents(messages: Iterable[ArchivedMessage]) -> list[ArchivedMessage]:
             parts = (row.plain_exchange, row.plain_routing_key, row.plain_properties, row.plain_body)
             row.loaded_content = RawMessage(*map(bytes, parts))
     for segment_id, members in by_segment.items():
-        contents = segments.read_segment(segment_id)
+        contents = segments.read_intact_segment(segment_id) if skips_damaged else segments.read_segment(segment_id)
+        if contents is None:
+            continue
         for row in members:
             row.loaded_content = contents.get(row.slot or 0)
         if missing := {row.pk: row for row in members if row.loaded_content is None}:
@@ -74,7 +78,7 @@ def erase_messages(
     """
     count = 0
     for queue, places in _plan_batches(messages, only_from):
-        with transaction.atomic():
+        with segments.record_damage_after_rollback(), transaction.atomic():
             count += erase_batch(queue, places, place, by_whom, **changes)
     return count
 

@@ -7,6 +7,7 @@ can't overwrite each other's erasures. Readers need no lock.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Final
 from zlib import crc32
 
@@ -15,9 +16,10 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.db import connection, transaction
 from django.db.models import QuerySet
 
+from brokers.messages.archive.signals import archive_changed
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.durable_commits import require_postgresql_flush
-from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.errors import ArchiveUnreadableError, SegmentDamagedError
 from brokers.messages.models import ArchiveKey, ArchiveSegment
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -81,6 +83,33 @@ def read_segment(segment_id: int) -> dict[int, RawMessage]:
     segment = ArchiveSegment.objects.select_related("key").filter(pk=segment_id).first()
     slots = [] if segment is None else _unseal_slots(segment)
     return {slot: RawMessage(*parts) for slot, parts in enumerate(slots) if parts}
+
+
+def read_intact_segment(segment_id: int) -> dict[int, RawMessage] | None:
+    """Like `read_segment`, but return None if the segment is damaged. A missing key still raises."""
+    try:
+        return read_segment(segment_id)
+    except SegmentDamagedError:
+        return None
+
+
+@transaction.atomic
+def record_damage(segment_id: int, *, is_damaged: bool = True) -> None:
+    segment = ArchiveSegment.objects.filter(pk=segment_id)
+    for broker_id, vhost, queue in segment.values_list("key__broker_id", "key__vhost", "key__queue"):
+        lock_keys(broker_id, vhost, queue)
+        segment.update(is_damaged=is_damaged)
+        archive_changed.send(ArchiveSegment, broker_id=broker_id, vhost=vhost, queue=queue)
+
+
+@contextmanager
+def record_damage_after_rollback() -> Iterator[None]:
+    """Every read records the damage that it finds, but its error also rolls back a surrounding transaction."""
+    try:
+        yield
+    except SegmentDamagedError as error:
+        record_damage(error.segment_id)
+        raise
 
 
 @transaction.atomic
@@ -153,9 +182,12 @@ def _unseal_slots(segment: ArchiveSegment) -> list[_Slot]:
     try:
         return unseal(_get_cipher(segment.key), segment.sealed, list[_Slot])
     except InvalidTag as error:
-        raise ArchiveUnreadableError(
+        if not segment.is_damaged:
+            record_damage(segment.pk)
+        raise SegmentDamagedError(
             f"Some stored messages from {segment.key.queue} are damaged and can't be decrypted. "
             "Restore a backup that contains them.",
+            segment.pk,
         ) from error
 
 

@@ -18,6 +18,7 @@ from brokers.messages.archive import segments
 from brokers.messages.archive.compaction import compact_if_due
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.conversion import convert_next_batch, write_rows_to_segments
+from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive.space import is_disk_low
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Place
@@ -68,7 +69,7 @@ def merge_small_segments() -> None:
     """Merge the segments that single arrivals and erasures leave. They compress badly and are slow to read."""
     small = ArchiveSegment.objects.filter(
         job_id=None, count__lte=segments.SEGMENT_MESSAGES // 2, content_bytes__lte=segments.SEGMENT_BYTES // 2
-    )
+    ).exclude(pk__in=get_damaged_segments())
     fragmented = small.values("key").annotate(total=Count("pk")).filter(total__gt=1).values("key")
     for key in filter(segments.can_decrypt, ArchiveKey.objects.filter(pk__in=fragmented)):
         sizes = list(small.filter(key=key).order_by("pk").values_list("pk", "count", "content_bytes"))
@@ -96,6 +97,7 @@ def _group_segments(sizes: list[tuple[int, int, int]]) -> Iterator[list[int]]:
         yield ids
 
 
+@segments.record_damage_after_rollback()
 @transaction.atomic
 def _merge_segments(queue: tuple[int, str, str], ids: list[int]) -> None:
     segments.lock_keys(*queue)

@@ -82,12 +82,15 @@ class ArchiveSegment(models.Model):
     content_bytes = models.BigIntegerField()
     stored_bytes = models.BigIntegerField()
     sealed = models.BinaryField()
+    # Null in most rows, because adding a nullable column doesn't rewrite the table.
+    is_damaged = models.BooleanField(null=True)
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["key", "job_id", "count", "stored_bytes"], name="segment_usage"),
             models.Index(fields=["job_id"], condition=models.Q(job_id__isnull=False), name="segment_job"),
             models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="segment_expiry"),
+            models.Index(fields=["key", "count"], condition=models.Q(is_damaged=True), name="segment_damage"),
         ]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import islice
 
 from django.db.models import Max, Q, QuerySet
@@ -19,6 +20,7 @@ from brokers.messages.replay.put_back import QueueSpace
 from brokers.messages.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
 from brokers.messages.replay.state import edit_state, load_state
 from brokers.messages.replay.stored_source import StoredSource
+from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.messages.undo.source import UndoSource
 from brokers.rabbitmq.amqp.connection import connect
@@ -31,8 +33,9 @@ class ArchiveReplayAttempt(ReplayAttempt):
     def run(self) -> bool:
         """Move the messages, and return whether the job is complete."""
         spec = self.spec
-        total = self._fix_total()
-        source = self._open_source()
+        skipped = count_returned_originals(spec.undo_of or 0) if spec.skips_returned else Counter()
+        total = self._fix_total(skipped.total())
+        source = self._open_archive() if spec.undo_of is None else UndoSource(spec, skipped)
         try:
             if spec.target.is_archive or (spec.has_archive_ids and not spec.target.requires_publishing):
                 move_within_database(self.running, self.source, source, total)
@@ -49,6 +52,10 @@ class ArchiveReplayAttempt(ReplayAttempt):
                 return self._send_messages(source, total, space)
         finally:
             self.running.save_progress(counts={"left": self._count_stored_messages()})
+            if damaged := source.count_damaged():
+                # A job for the first few messages reads ahead, and can fill its count with intact ones.
+                lacking = total - ledger.count_outcomes(self.running.job.pk).total()
+                self.running.save_progress(counts={"damaged": max(0, min(damaged, lacking))})
 
     def _get_archived_messages(self) -> QuerySet[ArchivedMessage]:
         rows = get_archived_messages(self.source, self.spec.vhost, self.spec.queue)
@@ -62,19 +69,17 @@ class ArchiveReplayAttempt(ReplayAttempt):
             return self._get_archived_messages().count()
         return summarize_undo_copies(self.spec.undo_of).count
 
-    def _fix_total(self) -> int:
+    def _fix_total(self, skipped: int) -> int:
         """Return how many messages the job covers. Messages that are archived after its first pass are left out."""
         state = load_state(self.running.progress)
         if state.total is None:
             with edit_state(self.running, durable=True) as state:
-                count = self._count_stored_messages()
+                count = self._count_stored_messages() - skipped
                 state.total = min(count, self.spec.first or count)
                 state.last_archive_id = self._get_archived_messages().aggregate(last=Max("pk"))["last"] or 0
         return state.total or 0
 
-    def _open_source(self) -> StoredSource:
-        if self.spec.undo_of is not None:
-            return UndoSource(self.spec)
+    def _open_archive(self) -> ArchiveSource:
         rows = self._get_archived_messages()
         last_id = load_state(self.running.progress).last_archive_id
         # A replay started by Warren 0.1.0 may have no upper bound.

@@ -51,7 +51,8 @@ class ArchiveSource(StoredSource):
         self._ids = set(attachment.archive_ids)
         # The user has decided about these messages, or they go to no consumer.
         self._ignores_doubts = spec.settles is not None or spec.target.is_put_back
-        self._read_segment = lru_cache(maxsize=2)(segments.read_segment)
+        self._read_segment = lru_cache(maxsize=2)(segments.read_intact_segment)
+        self._damaged: set[int] = set()
         live = Job.objects.filter(source=job.source, state__in=LIVE).values_list("pk", "params__target__is_put_back")
         self._live_job_ids = {pk for pk, is_put_back in live if not is_put_back}
 
@@ -67,6 +68,9 @@ class ArchiveSource(StoredSource):
             total += size
         if ids:
             yield list(self._load_messages(ids))
+
+    def count_damaged(self) -> int:
+        return len(self._damaged)
 
     def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
         segments.lock_keys(*self._queue)
@@ -122,11 +126,17 @@ class ArchiveSource(StoredSource):
         """Model instances would take longer to build than their messages take to send."""
         columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt", "note")
         rows = sorted(_get_rows(ids).values_list(*columns, F("expires_ms") - F("archived_ms")))
-        contents = {pk: self._read_segment(segment).get(slot) if segment else None for pk, segment, slot, *_ in rows}
+        contents = {}
+        for pk, segment, slot, *_ in rows:
+            slots = self._read_segment(segment) if segment else {}
+            if slots is None:
+                self._damaged.add(pk)
+            else:
+                contents[pk] = slots.get(slot)
         if elsewhere := [pk for pk, content in contents.items() if content is None]:
             contents |= {row.pk: read_content(row) for row in load_contents(_get_rows(elsewhere))}
         for pk, _, _, redelivered, digest, group_key, code, note, ttl_ms in rows:
-            if (content := contents[pk]) is None:
+            if (content := contents.get(pk)) is None:
                 continue
             doubt = read_doubt(code, note) if (code or note) and not self._ignores_doubts else Doubt.NONE
             delivery = build_delivery(content, redelivered=redelivered)

@@ -25,8 +25,11 @@ from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.replay.stored_source import StoredSource
+from brokers.messages.undo.attempts import read_replay_key
 from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.properties import get_text_property
+from brokers.rabbitmq.libraries.catalog import LIBRARY_BODY
+from brokers.rabbitmq.libraries.failures import hash_body_id
 from brokers.registry.models import Broker
 
 
@@ -103,6 +106,8 @@ class _DatabaseMove:
         entry = Entry(message.digest, b"", b"", len(raw.body), raw.redelivered, None, ttl_ms=message.ttl_ms)
         is_in_doubt = self._doubts.classify(raw, message.digest).outcome is not None
         doubt = message.doubt or (Doubt.SENT if is_in_doubt else Doubt.NONE)
+        entry.key = read_replay_key(raw.properties)
+        entry.body_id = hash_body_id(raw.body) if LIBRARY_BODY.match(raw.body) else b""
         entry.doubt = doubt.value
         entry.note = str(doubt.label)
         entry.last_name_rule = self._masking.last_name_rule

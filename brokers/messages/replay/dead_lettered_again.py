@@ -33,6 +33,7 @@ def describe_replay_result(counts: Mapping[str, int]) -> str:
     words = {
         "unroutable": "not delivered",
         "held": "held back",
+        "damaged": "skipped as damaged",
         "in_doubt": "in doubt",
         "to_inbox": "archived",
         "sent_before": "handled earlier",

@@ -40,6 +40,9 @@ class Duplicates:
     count: int
 
 
+DAMAGED = "The stored message is damaged. Restore a backup to recover it."
+
+
 class RiskCode(StrEnum):
     MIXED_SUBSCRIBERS = "mixed_subscribers"
     UNEXPECTED_SOURCE = "unexpected_source"

@@ -157,6 +157,8 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
         return ReplayResult(Outcome.INCOMPLETE, summary, f"Decide what to do with the messages in doubt.{sent}")
     if counts.get("unroutable") or counts.get("held"):
         return ReplayResult(Outcome.INCOMPLETE, summary, f"The ledger shows why messages stayed behind.{sent}")
+    if counts.get("damaged"):
+        return ReplayResult(Outcome.INCOMPLETE, summary, f"Restore a backup to recover the damaged messages.{sent}")
     missing = counts.get("missing", 0) if expected is None else expected - done - counts.get("sent_before", 0)
     if missing > 0:
         # A safety copy of a redelivered message may really be an identical message that was never sent.

@@ -46,3 +46,8 @@ def list_warnings(counts: Mapping[str, int]) -> list[str]:
 
 def format_safety_copies(count: int) -> str:
     return "1 safety copy" if count == 1 else f"{count:,} safety copies"
+
+
+def build_script_counts(counts: Mapping[str, int]) -> dict[str, int]:
+    """Add the damaged messages to `held`, which is what released scripts check."""
+    return {**counts, "held": counts.get("held", 0) + counts.get("damaged", 0)}

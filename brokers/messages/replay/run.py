@@ -217,7 +217,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     if spec.select.from_scan is None and not spec.is_edited:
         return ""
     selected = min(spec.select.count or 0, spec.first or sys.maxsize)
-    missing = selected - ledger.count_first_deliveries(running.job.pk)
+    missing = selected - ledger.count_first_deliveries(running.job.pk) - running.counts.get("damaged", 0)
     if missing <= 0:
         return ""
     messages = "message was" if missing == 1 else "messages were"

@@ -175,6 +175,8 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     keeps_undo: bool = False
     # Read this job's undo copies. `from_archive` is then set too, because the queue is not read.
     undo_of: int | None = None
+    # Leave the undo copies whose message has failed again.
+    skips_returned: bool = False
     # The job's attachment selects archived messages by ID.
     has_archive_ids: bool = False
     # A request is waiting for the result, so the job fails instead of waiting for the broker.

@@ -32,6 +32,10 @@ class StoredSource(MessageSource):
         """Yield the messages, oldest first. Raises ArchiveUnreadableError."""
 
     @abstractmethod
+    def count_damaged(self) -> int:
+        """Return how many messages were skipped because they are damaged."""
+
+    @abstractmethod
     def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
         """Reserve the messages, and return whether each one was still available."""
 

@@ -63,7 +63,7 @@ class ScanExport:
 def _load_whole_message(message: StoredMessage) -> RawMessage:
     if message.has_content and not message.is_body_truncated:
         return message.raw
-    row = next(iter_loaded_messages([message.archive_id or 0]), None)
+    row = next(iter_loaded_messages([message.archive_id or 0], skips_damaged=False), None)
     if row is None:
         raise ScanUnavailableError("A message left the archive during the export.")
     return read_content(row)

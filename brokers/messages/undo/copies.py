@@ -11,7 +11,7 @@ from typing import Final
 
 from django.db.models import Min, QuerySet, Sum
 
-from brokers.messages.archive.segments import read_segment
+from brokers.messages.archive.segments import read_intact_segment
 from brokers.messages.models import ArchiveSegment
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
@@ -37,8 +37,12 @@ def summarize_undo_copies(*job_ids: int) -> UndoCopies:
     return UndoCopies(totals["total"], totals["first"])
 
 
+def count_damaged_copies(job_id: int) -> int:
+    return sum(get_undo_segments(job_id).filter(is_damaged=True).values_list("count", flat=True))
+
+
 def iter_undo_copies(job_id: int) -> Iterator[tuple[tuple[int, int], RawMessage]]:
-    """Yield each copy with its segment ID and slot, in the order of removal. Raises ArchiveUnreadableError."""
+    """Yield each intact copy with its segment ID and slot, oldest first. Raises ArchiveUnreadableError."""
     for segment_id in get_undo_segments(job_id).order_by("pk").values_list("pk", flat=True):
-        for slot, message in read_segment(segment_id).items():
+        for slot, message in (read_intact_segment(segment_id) or {}).items():
             yield (segment_id, slot), message

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -12,8 +12,9 @@ from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.batch import ReplayMessage, SourceMessage
+from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.stored_source import StoredSource, build_delivery
-from brokers.messages.undo.copies import iter_undo_copies
+from brokers.messages.undo.copies import count_damaged_copies, iter_undo_copies
 
 _BATCH: Final = 200
 _BATCH_BYTES: Final = 8 << 20
@@ -37,10 +38,19 @@ def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterat
 class UndoSource(StoredSource):
     """Copies need no reservation, because one job at a time uses them, and its ledger lists those that stayed."""
 
+    def __init__(self, spec: Spec, skipped: Counter[bytes]) -> None:
+        """`skipped` counts the copies to leave, by digest."""
+        super().__init__(spec)
+        self._skipped = skipped
+
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
         batch: list[SourceMessage] = []
         size = 0
+        skipped = self._skipped.copy()
         for message in iter_source_messages(self.spec.undo_of or 0, ignores_doubts=self.spec.settles is not None):
+            if skipped[message.digest]:
+                skipped[message.digest] -= 1
+                continue
             batch.append(message)
             size += len(message.raw.body)
             if len(batch) == _BATCH or size >= _BATCH_BYTES:
@@ -49,6 +59,9 @@ class UndoSource(StoredSource):
                 size = 0
         if batch:
             yield batch
+
+    def count_damaged(self) -> int:
+        return count_damaged_copies(self.spec.undo_of or 0)
 
     def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
         """Skip the copies that have expired or were erased since they were read."""

@@ -81,6 +81,8 @@ _LABELS: Final = {
     "letters.view_copies": "View safety copies",
     "letters.stop_publish": "Stop publishing a file",
     "letters.put_back": "Put back messages",
+    "letters.delete_damaged": "Delete damaged messages",
+    "letters.erase_message": "Erase a message",
     "letters.erase": "Erase message copies",
     "letters.answer_retries": "Record how a consumer retries",
     "letters.disable_undo": "Continue without undo",

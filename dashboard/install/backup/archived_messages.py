@@ -22,8 +22,9 @@ from django.db.models import Q, QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.messages.archive import segments
-from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.contents import ERASED, erase_messages
 from brokers.messages.archive.conversion import get_unconverted_rows
+from brokers.messages.archive.damage import find_damage
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
 from brokers.messages.archive_storage import get_messages_with_content, get_stored_messages
@@ -46,8 +47,6 @@ from dashboard.install.message_loss import find_unreadable_segments
 from dashboard.install.reindexing import reset_archive_indexes
 
 _BATCH = 500
-# Marks a row for the next restore, because the job that a user erased may be gone by then.
-_ERASED = "Erased."
 
 
 class _Row(NamedTuple):
@@ -132,7 +131,7 @@ class ArchiveMerge:
         for rows in _iter_batches(self._erased):
             queues.update(rows.values_list("broker_id", "vhost", "queue"))
             erase_messages(rows, None, only_from=[Place.COPY])
-            erase_messages(rows, Place.DISCARDED, note=_ERASED)
+            erase_messages(rows, Place.DISCARDED, note=ERASED)
         # The scans of these queues may contain the erased messages too.
         for broker_id, vhost, queue in queues:
             Scan.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue).delete()
@@ -192,6 +191,7 @@ class ArchiveMerge:
         if not ArchivedMessage.objects.exists() and not self._undo.erased_incoming_jobs:
             return
         unreadable = set(find_unreadable_segments(source).values_list("pk", flat=True))
+        unreadable.update(find_damage(ArchiveSegment.objects.using(source).filter(job_id=None)))
         incoming: defaultdict[bytes, list[_Row]] = defaultdict(list)
         for row in _iter_rows(ArchivedMessage.objects.using(source)):
             incoming[row.identity].append(row)
@@ -213,7 +213,7 @@ class ArchiveMerge:
 
     def _match_erased_messages(self, source: str, incoming: Mapping[bytes, list[_Row]], unreadable: set[int]) -> None:
         """`incoming` has only the rows whose messages the current database doesn't store."""
-        erased = ArchivedMessage.objects.filter(Q(job__in=self._undo.erased_jobs) | Q(note=_ERASED))
+        erased = ArchivedMessage.objects.filter(Q(job__in=self._undo.erased_jobs) | Q(note=ERASED))
         departed = _iter_rows(erased.exclude(place__in=WITH_CONTENT), self._incoming_ids)
         # An erased safety copy leaves no row.
         copies = ArchivedMessage.objects.using(source).filter(place=Place.COPY, job__in=self._undo.erased_incoming_jobs)

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO
 
 from django.conf import settings
-from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.recorder import MigrationRecorder
 
 from brokers.messages.archive.conversion import convert_everything, convert_next_batch
+from brokers.messages.archive.damage import find_damage
 from brokers.messages.archive.space import update_settings
-from brokers.messages.models import ArchivedMessage, Compaction
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Compaction
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.registry import KeyUsage, read_key_usage
 from dashboard.core.config.keys.required import load_required_keys
@@ -45,6 +47,10 @@ class BackupOutcome:
     counts: dict[str, int]
     usage: KeyUsage
     has_plain_messages: bool
+    # The message count of each damaged segment, by ID.
+    damage: dict[int, int]
+    # Where the earlier backups without this damage are.
+    intact_paths: tuple[Path, ...] = ()
 
 
 def write_backup_file(path: Path) -> BackupOutcome:
@@ -65,8 +71,32 @@ def write_backup_file(path: Path) -> BackupOutcome:
             )
         with part.open("rb") as file:
             os.fsync(file.fileno())
+        if outcome.damage:
+            outcome = replace(outcome, intact_paths=_keep_intact_backup(path, outcome.damage))
         part.replace(path)
     return outcome
+
+
+def _keep_intact_backup(path: Path, damage: dict[int, int]) -> tuple[Path, ...]:
+    """Rename the previous backup unless it has the same damage. Return all backups that were kept in this way."""
+    prefix = f"{path.name}.intact-"
+    if path.exists() and not _has_damage(path, damage):
+        path.rename(path.with_name(f"{prefix}{path.stat().st_mtime_ns // 1_000_000}"))
+    return tuple(sorted(path.parent.glob(f"{glob.escape(prefix)}*")))
+
+
+def _has_damage(path: Path, damage: dict[int, int]) -> bool:
+    try:
+        return damage.keys() <= _find_damage_in_file(path).keys()
+    except DatabaseError:
+        # The file has other damage, so it may still have these messages.
+        return False
+
+
+def _find_damage_in_file(path: Path) -> dict[int, int]:
+    with open_temporary_connection(_ALIAS, build_read_only_sqlite_settings(path)) as file:
+        has_segments = "letters_archivesegment" in file.introspection.table_names()
+        return find_damage(ArchiveSegment.objects.using(_ALIAS)) if has_segments else {}
 
 
 def _has_only_readable_secrets(path: Path) -> bool:
@@ -133,7 +163,8 @@ def _copy_database_to_file(part: Path) -> BackupOutcome:
         usage = _encrypt_old_messages(part) or usage
     contents.finalize_backup(part, sorted(usage.keys))
     written = contents.verify_backup(part).tables
-    return BackupOutcome({name: written[name].rows for name in counts}, usage, _has_plain_messages(part))
+    damage = _find_damage_in_file(part)
+    return BackupOutcome({name: written[name].rows for name in counts}, usage, _has_plain_messages(part), damage)
 
 
 def _has_plain_messages(part: Path) -> bool:

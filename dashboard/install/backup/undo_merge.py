@@ -10,6 +10,7 @@ from django.db.models import Max, QuerySet, Sum
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
+from brokers.messages.archive.damage import find_damage
 from brokers.messages.models import ArchiveSegment, LedgerBatch
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
@@ -95,8 +96,8 @@ def _get_follow_ups(using: str) -> QuerySet[Job]:
 
 
 def _measure_uses(using: str) -> Counter[int]:
-    """Return a number for each job that grows as other jobs use its copies."""
-    uses: Counter[int] = Counter()
+    """Return a number for each job that grows as other jobs use its copies, or users erase some."""
+    uses = Counter({job.pk: job.counts["erased"] for job in Job.objects.using(using).filter(counts__has_key="erased")})
     for job in _get_follow_ups(using):
         uses[job.params["undo_of"]] += 1 + job.ledger.count()
     return uses
@@ -126,9 +127,12 @@ def _find_erased_jobs(using: str, erasures: set[tuple[int, str, str]]) -> set[in
 
 def _count_copies(using: str) -> dict[int, tuple[int, int]]:
     """Return the number of readable copies and of all copies, by job."""
-    unreadable = Counter(dict(find_unreadable_segments(using).values_list("job_id").annotate(Sum("count"))))
-    totals = ArchiveSegment.objects.using(using).values_list("job_id").annotate(Sum("count"))
-    return {pk: (total - unreadable[pk], total) for pk, total in totals if pk is not None}
+    copies = ArchiveSegment.objects.using(using).exclude(job_id=None)
+    lost = find_unreadable_segments(using) | copies.filter(pk__in=find_damage(copies))
+    unreadable = Counter(dict(lost.values_list("job_id").annotate(Sum("count"))))
+    return {
+        pk or 0: (total - unreadable[pk], total) for pk, total in copies.values_list("job_id").annotate(Sum("count"))
+    }
 
 
 def _load_job(pk: int | None, broker_id: int, vhost: str, queue: str) -> Job:

@@ -11,12 +11,15 @@ from typing import Any
 from django.core.management.base import CommandError
 from django.db import Error, connection
 
+from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.periodic import backup_results
 from brokers.jobs.periodic.models import BackupResult
 from brokers.jobs.periodic.parts import describe_error
+from brokers.messages.archive.segments import read_intact_segment
 from dashboard.core.config.keys.fingerprints import describe_keys
-from dashboard.install.backup.backup_writer import write_backup_file, write_backup_stream
+from dashboard.install.backup.backup_writer import BackupOutcome, write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts
+from dashboard.install.preparation import list_unapplied_migrations
 from dashboard.management.base import WarrenCommand
 
 
@@ -29,7 +32,10 @@ class Command(WarrenCommand):
                 done = write_backup_stream(sys.stdout.buffer)
             else:
                 done = write_backup_file(Path(options["file"]))
-        self.write_note_to_stderr(f"Backed up:\n{format_row_counts(done.counts)}")
+            self.write_note_to_stderr(f"Backed up:\n{format_row_counts(done.counts)}")
+            if done.damage:
+                self._open_problems(done)
+                raise CommandError(_describe_damage(done))
         if done.has_plain_messages:
             self.write_note_to_stderr("Warning: some messages from before the upgrade are not encrypted in this file.")
         if done.usage.unreadable:
@@ -39,6 +45,14 @@ class Command(WarrenCommand):
         else:
             note = "Verified. The backup has no encrypted secrets, so restoring needs no key."
         self.write_note_to_stderr(note)
+
+    def _open_problems(self, done: BackupOutcome) -> None:
+        """A read records the damage, if the database has it too. A backup before an upgrade runs on the old schema."""
+        try:
+            for segment_id in () if list_unapplied_migrations() else done.damage:
+                read_intact_segment(segment_id)
+        except Error as failure:
+            self.write_note_to_stderr(f"Could not record the damage as a problem. {describe_error(failure)}")
 
     @contextmanager
     def _record_result(self) -> Iterator[None]:
@@ -64,3 +78,12 @@ class Command(WarrenCommand):
                 backup_results.record_backup_success(backup_results.WARREN_DATA)
         except Error as failure:
             self.write_note_to_stderr(f"Could not record the result for Settings › Brokers. {describe_error(failure)}")
+
+
+def _describe_damage(done: BackupOutcome) -> str:
+    count = format_count_with_noun(sum(done.damage.values()), "damaged message")
+    kept = f"Earlier backups are kept: {', '.join(map(str, done.intact_paths))}."
+    return (
+        f"The backup has {count} that can't be decrypted. Everything else was saved. "
+        f"{kept if done.intact_paths else 'Keep your earlier backups.'} Check the database's disk."
+    )

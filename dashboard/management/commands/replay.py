@@ -13,6 +13,7 @@ from brokers.core import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.replay_outcome import get_replay_result
+from brokers.messages.replay.result_warnings import build_script_counts
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
@@ -68,10 +69,11 @@ class Command(LocalFlowCommand):
         spec = parse_replay_spec(job.params)
         while True:
             result = get_replay_result(job, spec)
+            counts = build_script_counts(job.counts)
             yield {
                 "state": job.state,
                 "sentence": job.detail,
-                "counts": {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS},
+                "counts": {name: counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS},
                 "outcome": result.outcome,
                 "outcome_summary": result.summary,
                 "watching": job.follow_up_ms is not None,

@@ -27,7 +27,7 @@ def preview_erasure(actor: Actor, job: Job) -> Preview:
     if broker is None:
         raise ActionRefusedError("The copies were deleted when the broker was removed from Warren.")
     require_permission(actor.rights, Permission.PURGE, broker, spec.vhost)
-    with _convert_errors():
+    with convert_errors():
         job_ids = list_jobs_to_erase(job)
     counts = count_copies(job_ids)
     rows = (
@@ -65,7 +65,7 @@ def erase_job_copies(actor: Actor, job: Job, consent: Consent) -> int:
     ) as done:
         preview = preview_erasure(actor, job)
         done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
-        with _convert_errors():
+        with convert_errors():
             erase_copies(job)
         done.detail = describe_erasure(preview.known_message_count)
     return preview.known_message_count
@@ -82,12 +82,12 @@ def _describe_other_jobs(job: Job, job_ids: list[int]) -> Iterator[str]:
     if ids := list(others.values_list("job_id", flat=True).distinct()[:_LISTED_JOBS]):
         yield (
             "A message that failed more than once has a copy in each job that removed it. Recent other jobs with "
-            f"copies from this queue: {', '.join(map(str, ids))}."
+            f"copies from this queue: {', '.join(map(str, ids))}. To erase one message everywhere, search for it."
         )
 
 
 @contextmanager
-def _convert_errors() -> Iterator[None]:
+def convert_errors() -> Iterator[None]:
     try:
         yield
     except MessagesError as error:

@@ -14,12 +14,15 @@ from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import ledger
 from brokers.messages.replay.attachment import Attachment
+from brokers.messages.replay.dry_run_report import DAMAGED
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec, Target, parse_replay_spec
+from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.erase import convert_errors
 from dashboard.messages.actions.synchronous_jobs import run_job_for_request
 
 
@@ -53,14 +56,29 @@ def put_back_and_wait(actor: Actor, broker: Broker, vhost: str, queue: str, mess
     return count
 
 
-def start_undo_put_back(actor: Actor, job: Job) -> Job:
+def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = False) -> Job:
     """Start returning a job's undo copies to where they came from. Raises ActionRefusedError and BusyError."""
     original = parse_replay_spec(job.params)
     with _audit_put_back(actor, job.broker, original.vhost, original.queue) as done:
         done.add_details(undo_of=job.pk)
         broker, count = require_undo_copies(job)
+        if skips_returned:
+            with convert_errors():
+                skipped = count_returned_originals(job.pk).total()
+            done.add_details(skipped=skipped)
+            count -= skipped
+        if not count:
+            raise ActionRefusedError("Nothing was put back, because every message has already come back.")
         target = choose_put_back_target(job)
-        spec = Spec(original.vhost, original.queue, target=target, first=count, from_archive=True, undo_of=job.pk)
+        spec = Spec(
+            original.vhost,
+            original.queue,
+            target=target,
+            first=count,
+            from_archive=True,
+            undo_of=job.pk,
+            skips_returned=skips_returned,
+        )
         with transaction.atomic():
             started = start_replay(broker, spec, actor.who)
             done.hand_over_to_background_job(started)
@@ -107,7 +125,7 @@ def _build_archive_spec(vhost: str, queue: str, count: int) -> Spec:
 def _explain_first_failure(job: Job) -> str:
     for line in ledger.iter_logged_messages(job.pk, ledger.STAYS):
         return line.entry.note or f"The message was {line.outcome.description}."
-    return ""
+    return DAMAGED if job.counts.get("damaged") else ""
 
 
 def _audit_put_back(

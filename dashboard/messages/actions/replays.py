@@ -13,6 +13,7 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.models import Job
+from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive_notes import get_duplicate_warning
 from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.archiving import get_archived_messages
@@ -27,8 +28,9 @@ from brokers.messages.replay.dry_run import (
     forecast_replay_from_scan,
     forecast_replay_of_messages,
 )
-from brokers.messages.replay.dry_run_report import DryRun
+from brokers.messages.replay.dry_run_report import DAMAGED, DryRun, HeldBackCount
 from brokers.messages.replay.replay_job import find_conflicting_job, start_replay
+from brokers.messages.undo.copies import count_damaged_copies
 from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
@@ -140,16 +142,24 @@ def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> Dry
         (row_to_delivery(row), get_duplicate_warning(row), row.group_key)
         for row in iter_loaded_messages(rows.values_list("pk", flat=True)[:most])
     )
-    return forecast_replay_of_messages(
+    report = forecast_replay_of_messages(
         messages, request.job_spec, broker, (request.to_broker or broker, request.target_vhost), rows.count()
     )
+    return _add_damaged(report, rows.filter(segment__in=get_damaged_segments()).count())
 
 
 def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: int, total: int) -> DryRun:
     most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
     messages = ((one.raw, str(one.doubt.label), "") for one in islice(iter_source_messages(job_id), most))
     target = (request.to_broker or broker, request.target_vhost)
-    return forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
+    report = forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
+    return _add_damaged(report, count_damaged_copies(job_id))
+
+
+def _add_damaged(report: DryRun, count: int) -> DryRun:
+    if not count:
+        return report
+    return replace(report, examined=report.examined + count, stay=(*report.stay, HeldBackCount(DAMAGED, count)))
 
 
 def start_audited_replay(

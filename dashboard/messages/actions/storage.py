@@ -15,6 +15,7 @@ from brokers.core.units.plurals import format_count_with_noun, format_message_co
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive.expiry import (
     RESTORE_GRACE_DAYS,
     get_messages_older_than,
@@ -88,7 +89,7 @@ def _find_recent_restore_ms() -> int | None:
 
 
 def _expire_messages(messages: QuerySet[ArchivedMessage], period: str, *, is_ttl: bool = False) -> None:
-    messages = messages.exclude(segment__key__in=list_unreadable_keys())
+    messages = messages.exclude(segment__key__in=list_unreadable_keys()).exclude(segment__in=get_damaged_segments())
     if restored_ms := _find_recent_restore_ms():
         messages = messages.filter(archived_ms__gt=restored_ms)
     # With DISTINCT, SQLite would read all rows in the order of an index.

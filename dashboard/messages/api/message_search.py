@@ -11,8 +11,12 @@ from pydantic import Field
 from brokers.messages.scans.store import get_scan_id, retry_if_rescanned
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.accounts.api.broker_names import BrokerId
+from dashboard.accounts.guards import get_broker_or_404
+from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.core.api.schemas import Moment, Page, PageQuery, Text, build_json_response, build_page, format_timestamp
+from dashboard.messages.actions.erase_message import MessageErasure
 from dashboard.messages.actions.message_search import search_messages
+from dashboard.messages.api.message_schemas import Deleted, Previewed
 from dashboard.messages.lists.unscanned_queues import Gap, QueueCoverage, measure_coverage
 from dashboard.messages.queries.search import SearchResult
 from dashboard.messages.queries.selected import MAX_SEARCH
@@ -80,12 +84,38 @@ class MessageSearch(Page[FoundMessage]):
     not_searched: list[UnsearchedMessages]
 
 
+class ResultErasure(Confirmable):
+    """A search result to erase."""
+
+    vhost: Text
+    queue: Text
+    digest: Text
+
+
 @router.get(
     "/messages/search", operation_id="search_messages", response=MessageSearch, summary="Search failed messages"
 )
 def search_failed_messages(request: HttpRequest, query: Query[MessageSearchQuery]) -> HttpResponse:
     """Search the scans and archived messages that you may peek at, newest failure first. No queue is read."""
     return build_json_response(_build_results(request, query))
+
+
+@router.post(
+    "/brokers/{id:broker_id}/messages/erase",
+    operation_id="erase_message",
+    response=Deleted | Previewed,
+    summary="Erase a search result",
+)
+def erase_message(request: HttpRequest, broker_id: int, body: ResultErasure) -> Deleted | Previewed:
+    """Erase all stored copies of a message that has left its queue, including those of its other attempts.
+
+    Requires the permissions to peek and purge, and either `expected_messages` or `confirmation`.
+    """
+    actor = get_api_actor(request)
+    erasure = MessageErasure(actor, get_broker_or_404(actor.rights, broker_id), body.vhost, body.queue, body.digest)
+    if body.dry_run:
+        return Previewed(preview=PreviewOut.from_preview(actor, erasure.preview()))
+    return Deleted(deleted=erasure.run(body.to_consent(required=True)))
 
 
 @retry_if_rescanned

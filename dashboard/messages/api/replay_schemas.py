@@ -10,6 +10,7 @@ from pydantic import Field
 from brokers.jobs.models import JobState
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
 from brokers.messages.replay.replay_outcome import Outcome
+from brokers.messages.replay.result_warnings import build_script_counts
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.schemas import Moment, Number, PageQuery, format_timestamp
@@ -60,7 +61,8 @@ class Counts(Schema):
     unroutable: int = Field(
         description="Unroutable, or rejected by the broker. These messages are still in the source."
     )
-    held: int = Field(description="Held back. Each message's `note` gives the reason.")
+    held: int = Field(description="Held back. Each message's `note` gives the reason. Includes `damaged`.")
+    damaged: int = Field(description="Stored messages that were skipped, because they can't be decrypted.")
     left: int | None = Field(
         description="Messages left in the source after the last pass. Null until the first pass ends."
     )
@@ -225,7 +227,9 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         counts=Counts(
             total=job.counts.get("total"),
             left=job.counts.get("left"),
-            **{name: replay.get_message_count(name) for name in Counts.model_fields if name not in {"total", "left"}},
+            **build_script_counts(
+                {name: replay.get_message_count(name) for name in Counts.model_fields.keys() - {"total", "left"}}
+            ),
         ),
         started_by=job.by_whom,
         created_at=format_timestamp(job.created_ms) or "",

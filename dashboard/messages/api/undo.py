@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 
 from django.http import HttpRequest, HttpResponse
-from ninja import Router, Schema, Status
+from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.jobs.services import JobError
@@ -33,6 +33,12 @@ class UndoStatus(Schema):
     follow_up_ids: list[int] = Field(description="The jobs that used its copies or resolved its messages in doubt.")
 
 
+class PutBackQuery(Schema):
+    """Options for putting back undo copies."""
+
+    skip_returned: bool = Field(default=False, description="Leave the copies whose message has already come back.")
+
+
 class Erasure(Confirmable):
     """The confirmation for erasing a job's copies."""
 
@@ -55,13 +61,16 @@ def get_replay_undo(request: HttpRequest, replay_id: int) -> UndoStatus:
     response={201: ReplayItem},
     summary="Put back undo copies",
 )
-def put_back_undo_copies(request: HttpRequest, response: HttpResponse, replay_id: int) -> Status[ReplayItem]:
+def put_back_undo_copies(
+    request: HttpRequest, response: HttpResponse, replay_id: int, query: Query[PutBackQuery]
+) -> Status[ReplayItem]:
     """Start a job that returns a finished job's messages to their queue or the archive.
 
     Requires the permission to replay. Each copy is used once, so a repeated call gets a 409.
     """
+    original = get_replay_or_404(request, replay_id).job
     try:
-        job = put_back.start_undo_put_back(get_api_actor(request), get_replay_or_404(request, replay_id).job)
+        job = put_back.start_undo_put_back(get_api_actor(request), original, skips_returned=query.skip_returned)
     except JobError as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from django.db.models import Count, Sum
 
 from brokers.messages.archive.conversion import get_unconverted_rows
+from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive.expiry import list_unreadable_keys
 from brokers.messages.archive.space import ROW_BYTES, Space, load_settings, measure_archive_space, measure_undo_space
 from brokers.messages.archive.upkeep import describe_conversion_delay
@@ -15,7 +16,7 @@ from brokers.messages.models import WITH_CONTENT, ArchiveSegment, ArchiveSetting
 
 @dataclass(frozen=True, slots=True)
 class StorageStatus:
-    """`unencrypted` and `unreadable` are numbers of messages."""
+    """`unencrypted`, `unreadable` and `damaged` are numbers of messages."""
 
     settings: ArchiveSettings
     archive: Space
@@ -23,6 +24,7 @@ class StorageStatus:
     unencrypted: int
     conversion_delay: str
     unreadable: int
+    damaged: int
 
     @property
     def needs_compaction(self) -> bool:
@@ -42,4 +44,5 @@ def load_storage_status() -> StorageStatus:
         unencrypted,
         describe_conversion_delay() if unencrypted else "",
         unreadable.aggregate(total=Sum("count", default=0))["total"],
+        sum(get_damaged_segments().values_list("count", flat=True)),
     )

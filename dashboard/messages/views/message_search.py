@@ -20,10 +20,11 @@ from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import retry_if_rescanned
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.actions.message_search import search_messages
 from dashboard.messages.lists.unscanned_queues import Coverage, measure_coverage
 from dashboard.messages.queries.scan_messages import get_allowed_actions
+from dashboard.messages.queries.search import SearchResult
 from dashboard.messages.queries.selected import MAX_SEARCH, read_param
 from dashboard.messages.queries.visible_scans import ScanScope
 from dashboard.messages.views.message_export import render_export
@@ -59,7 +60,14 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
         "vhost": visible.scope.vhost,
         "query": query,
         "page": page,
-        "results": [(one, offer_replay(one.scan, one.group_key) if one.url else None) for one in page],
+        "results": [
+            (
+                one,
+                offer_replay(one.scan, one.group_key) if one.url else None,
+                _build_erase_url(actor.rights, one, query),
+            )
+            for one in page
+        ],
         "collected_ids": visible.collected_ids,
         "selections": selections,
         "export_count": sum(count for _, count, _ in selections),
@@ -67,6 +75,14 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
         "cut_count": search.cut_count,
     }
     return render(request, "messages/search.html", context)
+
+
+def _build_erase_url(rights: Rights, result: SearchResult, query: str) -> str:
+    scan = result.scan
+    if not rights.has_permission(Permission.PURGE, scan.broker_id, scan.vhost):
+        return ""
+    values = {"vhost": scan.vhost, "name": scan.queue, "digest": result.digest, "q": query}
+    return reverse("pages:erase_message", args=[scan.broker_id], query=values)
 
 
 def _offer_group_replay(rights: Rights, coverage: Coverage, scan: Scan, key: str) -> _GroupReplay | None:

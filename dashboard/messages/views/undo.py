@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
@@ -10,15 +9,17 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
 from brokers.jobs.services import JobError
+from brokers.messages.errors import MessagesError
+from brokers.messages.replay.replay_outcome import get_replay_result
+from brokers.messages.undo.attempts import count_returned_originals
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
-from dashboard.common.confirmations.contract import ConfirmationRequiredError
-from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.messages.actions.erase import describe_erasure, erase_job_copies, preview_erasure
 from dashboard.messages.actions.put_back import choose_put_back_target, require_undo_copies, start_undo_put_back
 from dashboard.messages.queries.replays.undo import describe_duplicate_risk
 from dashboard.messages.queries.replays.visible_replays import Replay, get_visible_replay
+from dashboard.messages.views.erase import confirm_and_erase
 from dashboard.messages.views.selection_actions import render_action_error
 
 
@@ -29,12 +30,17 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
     back_url = reverse("pages:replay", args=[replay_id])
     try:
         if request.method == "POST":
-            return redirect("pages:replay", start_undo_put_back(actor, replay.job).pk)
+            started = start_undo_put_back(actor, replay.job, skips_returned="skip_returned" in request.POST)
+            return redirect("pages:replay", started.pk)
         broker, count = require_undo_copies(replay.job)
-    except (ActionRefusedError, JobError) as error:
+        require_permission(actor.rights, Permission.REPLAY, broker, replay.spec.vhost)
+        returned = count_returned_originals(replay.job.pk).total()
+    except (ActionRefusedError, JobError, MessagesError) as error:
         return render_action_error(request, "Put back", str(error), back_url)
-    require_permission(actor.rights, Permission.REPLAY, broker, replay.spec.vhost)
+    result = get_replay_result(replay.job, replay.spec)
     context = {
+        "returned": returned,
+        "has_unidentified": result.has_failures and not returned,
         "broker": broker,
         "spec": replay.spec,
         "count": count,
@@ -49,18 +55,12 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
 def erase_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
     job = _get_replay_or_404(request, replay_id).job
     actor = get_request_actor(request)
-    back_url = reverse("pages:replay", args=[replay_id])
-    consent = parse_posted_confirmation(request)
-    try:
-        if not consent.token:
-            return render_confirmation_page(request, preview_erasure(actor, job), back_url)
-        count = erase_job_copies(actor, job, consent)
-    except ConfirmationRequiredError as error:
-        return render_confirmation_page(request, error, back_url)
-    except ActionRefusedError as error:
-        return render_action_error(request, "Erase", str(error), back_url)
-    messages.success(request, describe_erasure(count))
-    return redirect(back_url)
+    return confirm_and_erase(
+        request,
+        lambda: preview_erasure(actor, job),
+        lambda consent: describe_erasure(erase_job_copies(actor, job, consent)),
+        reverse("pages:replay", args=[replay_id]),
+    )
 
 
 def _get_replay_or_404(request: HttpRequest, replay_id: int) -> Replay:

@@ -18,6 +18,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.replay.watch.queues import REMOVED
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch
+from brokers.messages.undo.copies import KEPT_MS
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, SENT_BY
@@ -109,8 +110,8 @@ def update_failure_counts(job_id: int, name: str, queue: FailureQueue) -> None:
 
 
 def delete_old_failures() -> None:
-    """Delete the rows of replays whose count can no longer change."""
+    """Delete the rows of replays whose count can no longer change, and whose undo copies have expired."""
     job_ids = set(RepeatFailure.objects.values_list("job_id", flat=True).distinct())
-    recent = Job.objects.filter(pk__in=job_ids).exclude(ended_ms__lt=clock.now_ms() - 2 * MAX_WATCH_MS)
+    recent = Job.objects.filter(pk__in=job_ids).exclude(ended_ms__lt=clock.now_ms() - MAX_WATCH_MS - KEPT_MS)
     for job_id in job_ids - set(recent.values_list("pk", flat=True)):
         RepeatFailure.objects.filter(job_id=job_id).delete()

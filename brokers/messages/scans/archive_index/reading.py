@@ -13,6 +13,7 @@ from django.db.models import QuerySet
 from brokers.core.large_tables import Unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
+from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.errors import ArchiveUnreadableError
@@ -44,8 +45,15 @@ def list_unreadable_keys(scan: Scan) -> list[int]:
     return [key.pk for key in keys if not segments.can_decrypt(key) and key.segments.filter(job_id=None).exists()]
 
 
+def list_damaged_segments(scan: Scan) -> list[int]:
+    damaged = get_damaged_segments().filter(key__broker=scan.broker_id, key__vhost=scan.vhost, key__queue=scan.queue)
+    return list(damaged.filter(job_id=None).values_list("pk", flat=True))
+
+
 def get_readable_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
     rows = get_stored_messages().filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+    if damaged := list_damaged_segments(scan):
+        rows = rows.exclude(segment__in=damaged)
     unreadable = list_unreadable_keys(scan)
     return rows.exclude(segment__key__in=unreadable) if unreadable else rows
 

@@ -18,13 +18,19 @@ from brokers.messages.scans.archive_index.arrivals import Analyzer
 from brokers.messages.scans.archive_index.departures import Departures
 from brokers.messages.scans.archive_index.editor import REPLACED_KEPT_MS, IndexEditor
 from brokers.messages.scans.archive_index.group_totals import GROWTH_MS, GroupTotals, update_growth
-from brokers.messages.scans.archive_index.reading import get_readable_messages, list_ids_after, list_unreadable_keys
+from brokers.messages.scans.archive_index.reading import (
+    get_readable_messages,
+    list_damaged_segments,
+    list_ids_after,
+    list_unreadable_keys,
+)
 from brokers.messages.scans.archive_index.variant_update import assign_new_variants, learn_variants
 from brokers.messages.scans.extract import get_analysis_version
 from brokers.messages.scans.group_rows import OTHER
 from brokers.messages.scans.signals import Arrival, failures_collected
 
 STEP_MESSAGES: Final = 4000
+_DAMAGED: Final = "Some archived messages are damaged, and are not listed."
 _UNREADABLE: Final = "Some archived messages were encrypted with a key that is no longer in the key list."
 
 
@@ -95,7 +101,7 @@ class _Step:
             self._manifest.known_until_ms = groups.aggregate(last=Max("read_ms", default=0))["last"]
         failures = self._find_new_failures(analyzer)
         update_growth(editor, failures or {})
-        limit_reason = _UNREADABLE if list_unreadable_keys(scan) else ""
+        limit_reason = _UNREADABLE if list_unreadable_keys(scan) else _DAMAGED if list_damaged_segments(scan) else ""
         if not editor.has_edits and (scan.version, scan.limit_reason) == (version, limit_reason):
             editor.delete_replaced_chunks(REPLACED_KEPT_MS)
             return

@@ -1,0 +1,33 @@
+"""Finds and deletes the segments that don't decrypt although their key is available."""
+
+from __future__ import annotations
+
+from django.db.models import QuerySet
+
+from brokers.messages.archive import segments
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.cipher import find_cipher, is_intact
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
+
+
+def get_damaged_segments() -> QuerySet[ArchiveSegment]:
+    """Return the segments in which a read has found damage."""
+    return ArchiveSegment.objects.filter(is_damaged=True)
+
+
+def find_damage(stored: QuerySet[ArchiveSegment]) -> dict[int, int]:
+    """Decrypt segments, and return the message count of each damaged one by ID. This works on 1.2's tables too."""
+    rows = stored.values_list("pk", "count", "key__sealed_key", "sealed").iterator(chunk_size=4)
+    return {
+        pk: count for pk, count, key, sealed in rows if (cipher := find_cipher(key)) and not is_intact(cipher, sealed)
+    }
+
+
+def delete_damaged_segments(ids: list[int], by_whom: str) -> int:
+    """Return the number of deleted messages. A segment that decrypts now is kept, and no longer counts as damaged."""
+    counts = find_damage(get_damaged_segments().filter(pk__in=ids))
+    for pk in set(ids) - counts.keys():
+        segments.record_damage(pk, is_damaged=False)
+    erase_messages(ArchivedMessage.objects.filter(segment__in=counts), Place.DISCARDED, by_whom, note="Damaged.")
+    segments.delete_segments(ArchiveSegment.objects.filter(pk__in=counts, job_id__isnull=False))
+    return sum(counts.values())

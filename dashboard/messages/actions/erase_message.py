@@ -1,0 +1,92 @@
+"""Erases a search result with all its stored copies. This requires the peek and purge permissions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from django.db.models import Count
+
+from brokers.messages.models import Place
+from brokers.messages.scans.store import retry_if_rescanned
+from brokers.messages.undo.message_erasure import MessageCopies
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.guards import require_permission
+from dashboard.accounts.rights import Permission
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.erase import convert_errors, describe_erasure
+from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
+
+_NOTES = (
+    "This covers every attempt of the message in this vhost, and its text in scans. Other messages keep their copies.",
+    "Queues and backups are not affected. Replay ledgers keep the message ID and routing key.",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class MessageErasure:
+    """Both methods raise RefusedError and ActionRefusedError."""
+
+    actor: Actor
+    broker: Broker
+    vhost: str
+    queue: str
+    digest: str
+
+    def preview(self) -> Preview:
+        with convert_errors():
+            return self._describe(self._find_copies())
+
+    def run(self, consent: Consent) -> int:
+        """Return the number of erased copies. Raises ConfirmationRequiredError."""
+        audit = act(
+            self.actor,
+            "letters.erase_message",
+            needs=None,
+            permission=Permission.PURGE,
+            broker=self.broker,
+            vhost=self.vhost,
+            subject=self.queue,
+        )
+        with audit as done, convert_errors():
+            copies = self._find_copies()
+            preview = self._describe(copies)
+            allowance = require_confirmation(self.actor, preview, consent)
+            done.add_details(digest=self.digest, **allowance.to_audit_log_details())
+            copies.erase(self.actor.who)
+            done.detail = describe_erasure(preview.known_message_count)
+        return preview.known_message_count
+
+    @retry_if_rescanned
+    def _find_copies(self) -> MessageCopies:
+        for permission in (Permission.PURGE, Permission.PEEK):
+            require_permission(self.actor.rights, permission, self.broker, self.vhost)
+        if not self.vhost or not re.fullmatch(r"(?:[0-9a-f]{2})+", self.digest):
+            raise ActionRefusedError("Use the vhost, queue and digest of a search result.")
+        scans = load_visible_scans(self.actor.rights, ScanScope(self.broker.pk, self.vhost)).scans
+        return MessageCopies(self.broker.pk, self.vhost, self.queue, bytes.fromhex(self.digest), scans)
+
+    def _describe(self, copies: MessageCopies) -> Preview:
+        return Preview(
+            DestructiveAction.DELETE_ARCHIVED,
+            (self.broker,),
+            {"vhost": self.vhost, "erase_message": self.digest},
+            "Erase this message",
+            tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in sorted(_count_copies(copies))),
+            notes=_NOTES,
+            undo="You cannot undo this.",
+            always=True,
+            vhost=self.vhost,
+        )
+
+
+def _count_copies(copies: MessageCopies) -> Iterator[tuple[str, int]]:
+    for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")):
+        yield f"{Place(place).label} from {queue}", count
+    for job, slots in copies.undo_copies.items():
+        yield f"Undo copy of job {job.pk}", len(slots)
+    for job_id in copies.edits.values_list("job", flat=True):
+        yield f"Edited message of job {job_id}", 1
