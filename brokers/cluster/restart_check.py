@@ -7,12 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, has_majority, read_replicas
-from brokers.core import clock
 from brokers.core.text.wording import format_quantity
-from brokers.findings.health.loss_evidence import REJOINS
-from brokers.metrics.series.latest_snapshot import get_latest_snapshot
-from brokers.metrics.series.metrics import Kind
-from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node, Queue
 from brokers.registry.details import QueueDetail
@@ -24,7 +19,7 @@ _COLUMNS = (
 # Only statistics show mirrors, and a stopped replica on a running node. For more queues, they cost the broker too much.
 _MAX_QUEUES_WITH_STATISTICS = 2_000
 # RabbitMQ lists a replica as online while it is still catching up.
-_CATCH_UP_MS = 60_000
+CATCH_UP_MS = 60_000
 
 
 class RestartVerdict(StrEnum):
@@ -44,7 +39,9 @@ class RestartCheck:
     queues: Sequence[HostedQueue]
 
 
-def check_restarts(broker_id: int, api: Management, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
+def check_restarts(
+    api: Management, recently_away: Collection[str], *, allow_unreplicated: bool = False
+) -> list[RestartCheck]:
     """Return each node's verdict. Raises BrokerError."""
     is_small = (api.fetch_overview().totals.queues or 0) <= _MAX_QUEUES_WITH_STATISTICS
     listed = api.list_queues(columns=_COLUMNS) if is_small else api.list_queue_definitions()
@@ -52,18 +49,7 @@ def check_restarts(broker_id: int, api: Management, *, allow_unreplicated: bool 
     hidden = next((name for name in sorted(empty_vhosts) if not api.can_access_vhost(name)), None)
     # The nodes come last, so that a failure during the slower requests counts.
     nodes = api.list_nodes()
-    return judge_restarts(nodes, listed, hidden, _list_recently_away(broker_id), allow_unreplicated=allow_unreplicated)
-
-
-def _list_recently_away(broker_id: int) -> set[str]:
-    """Return the nodes that recent polls found down or returning. An uptime doesn't show a healed partition."""
-    since_ms = clock.now_ms() - _CATCH_UP_MS
-    away = set()
-    if (snapshot := get_latest_snapshot(broker_id)) and snapshot.at_ms >= since_ms:
-        table = snapshot.table(Kind.NODE)
-        away = {node.name for node in table.objects if table.get_value(node.slot, "running") == 0}
-    events = BrokerEvent.objects.filter(broker_id=broker_id, kind__in=REJOINS, at_ms__gte=since_ms)
-    return away.union(events.values_list("node", flat=True))
+    return judge_restarts(nodes, listed, hidden, recently_away, allow_unreplicated=allow_unreplicated)
 
 
 def judge_restarts(
@@ -149,7 +135,7 @@ def _describe_catch_up(node: Node, nodes: Sequence[Node], recently_away: Collect
     # A node reports its uptime a few seconds after it starts, or never if statistics are disabled.
     has_uptimes = any(one.uptime for one in nodes)
     for other in nodes:
-        has_just_started = has_uptimes and (other.uptime or 0) < _CATCH_UP_MS
+        has_just_started = has_uptimes and (other.uptime or 0) < CATCH_UP_MS
         if other is not node and other.running and (has_just_started or other.name in recently_away):
             return f"{other.name} has just returned, and its replicas may be catching up. Check again in a minute."
     return ""

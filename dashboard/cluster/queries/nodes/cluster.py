@@ -6,8 +6,13 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from brokers.cluster.restart_check import RestartCheck, check_restarts
+from brokers.cluster.restart_check import CATCH_UP_MS, RestartCheck, check_restarts
+from brokers.core import clock
 from brokers.core.text import formats
+from brokers.findings.health.loss_evidence import REJOINS
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.cluster import HEALTH_CHECKS, AuthAttempts, DeprecatedFeature, HealthCheck, NodeDetail
@@ -67,7 +72,9 @@ def fetch_cluster_page(broker: Broker) -> ClusterPage:
 
 def fetch_restart_checks(broker: Broker, *, allow_unreplicated: bool = False) -> list[RestartCheck]:
     """Raises BrokerError or DecryptionError."""
-    return check_restarts(broker.pk, _create_management_api_client(broker), allow_unreplicated=allow_unreplicated)
+    return check_restarts(
+        _create_management_api_client(broker), _list_recently_away(broker.pk), allow_unreplicated=allow_unreplicated
+    )
 
 
 def fetch_node_page(broker: Broker, name: str) -> NodePage | None:
@@ -131,3 +138,14 @@ def _list_node_details(node: NodeDetail) -> list[tuple[str, str]]:
         ("Logs", ", ".join(node.log_files)),
     ]
     return [(label, text) for label, text in facts if text]
+
+
+def _list_recently_away(broker_id: int) -> set[str]:
+    """Return the nodes that recent polls found down or returning. An uptime doesn't show a healed partition."""
+    since_ms = clock.now_ms() - CATCH_UP_MS
+    away = set()
+    if (snapshot := get_latest_snapshot(broker_id)) and snapshot.at_ms >= since_ms:
+        table = snapshot.table(Kind.NODE)
+        away = {node.name for node in table.objects if table.get_value(node.slot, "running") == 0}
+    events = BrokerEvent.objects.filter(broker_id=broker_id, kind__in=REJOINS, at_ms__gte=since_ms)
+    return away.union(events.values_list("node", flat=True))
