@@ -365,8 +365,12 @@ def _find_address_to_record(
 
 def read_publish_id(properties: bytes) -> bytes:
     """Return the ID of the publish that last carried a message, or empty bytes."""
+    return read_own_header(properties, PUBLISH_ID)
+
+
+def read_own_header(properties: bytes, name: bytes) -> bytes:
     try:
-        return get_raw_headers(properties, frozenset({PUBLISH_ID})).get(PUBLISH_ID, b"")[5:]
+        return get_raw_headers(properties, frozenset({name})).get(name, b"")[5:]
     except CodecError:
         return b""
 

@@ -12,18 +12,17 @@ from brokers.messages.identity import hash_message
 from brokers.messages.models import RepeatFailure, Scan
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAY_KEY, read_publish_id
+from brokers.messages.replay.outgoing import REPLAY_KEY, read_own_header, read_publish_id
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.scans import store
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.undo.copies import iter_undo_copies
-from brokers.rabbitmq.libraries import read_message
 
 
 def read_replay_key(properties: bytes) -> bytes:
     """Return the key that a message keeps through all its replays, unless it was inherited from another message."""
-    return read_message(properties).get_text(REPLAY_KEY).encode() if read_replay_id(properties) else b""
+    return read_own_header(properties, REPLAY_KEY) if read_replay_id(properties) else b""
 
 
 def load_failure_ids(job_ids: Collection[int]) -> set[bytes]:

@@ -123,7 +123,11 @@ class ArchiveMerge:
     def remove_outdated_messages(self) -> None:
         """Remove the incoming messages that a user has erased, or of which a better copy is kept."""
         for rows in _iter_batches(self._superseded):
+            unreadable = set(rows.values_list("segment", flat=True))
             rows.delete()
+            segments.delete_segments(ArchiveSegment.objects.filter(pk__in=unreadable, messages=None))
+            for segment_id in unreadable:
+                _erase_slots_without_rows(segment_id)
         outdated = ArchiveSegment.objects.filter(job_id__in=self._undo.outdated_jobs)
         queues = set(outdated.values_list("key__broker_id", "key__vhost", "key__queue"))
         segments.delete_segments(outdated)

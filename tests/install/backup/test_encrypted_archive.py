@@ -17,12 +17,14 @@ from brokers.messages.archive.upkeep import merge_small_segments
 from brokers.messages.auto_scans.collecting.schedule import list_available_queues
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
+from brokers.messages.replay import ledger
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
 from dashboard.common.confirmations.contract import Consent
 from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.messages.actions.erase import erase_job_copies
+from dashboard.messages.actions.erase_message import MessageErasure
 from dashboard.messages.actions.storage import delete_expired_messages
 from tests.install.backup.commands import execute, make_key, run
 from tests.install.backup.conftest import on_both_engines, use_database
@@ -245,3 +247,36 @@ def test_removing_a_broker_counts_and_deletes_every_kind(shop) -> None:
     remove_broker(get_command_line_actor(), shop, Consent(expected_messages=3))
     assert read_stored() == others
     assert ArchiveKey.objects.count() == 1
+
+
+@on_both_engines
+def test_a_backup_with_damage_saves_the_rest_and_keeps_the_intact_one(shop, backup) -> None:
+    store_each_kind(shop, "old")
+    run("backup", backup)
+    intact = backup.read_bytes()
+    old = list(ArchiveSegment.objects.values_list("pk", flat=True))
+    store(shop, "new")
+    expected = read_stored()
+    ArchiveSegment.objects.filter(pk__in=old).update(sealed=b"cut")
+    for _ in range(2):
+        with pytest.raises(CommandError, match=r"3 damaged messages.*backup\.intact-"):
+            run("backup", backup)
+    (kept,) = backup.parent.glob("backup.*")
+    assert kept.read_bytes() == intact != backup.read_bytes()
+    assert ArchiveSegment.objects.filter(is_damaged=True).count() == 3
+    # The damaged backup must not undo the repair.
+    for file in (kept, backup):
+        run("restore", file, "--replace")
+        assert read_stored() == expected
+    assert "Verified" in run("backup", backup)
+
+
+def test_a_restore_does_not_bring_back_an_erased_message(shop, backup) -> None:
+    store(shop, "secret", "other")
+    digest = bytes(ArchivedMessage.objects.earliest("pk").digest)
+    job = store_undo(shop, "replay", "secret", "other")
+    ledger.log_message_batch(job.pk, 0, [ledger.Entry(digest, b"", b"", 6, False, None)], b"\1")
+    run("backup", backup)
+    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "here", "other"), ("shop", "replay", "other")]

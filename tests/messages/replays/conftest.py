@@ -9,10 +9,14 @@ import pytest
 
 from brokers.jobs.worker import Worker
 from brokers.registry.models import Broker
+from dashboard.accounts.models import Role
 from tests.brokers.messages.conftest import quick_starts  # noqa: F401 - for every test here
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import scale_timeout
+from tests.support.warren.pages import signed_in
 
 
 @pytest.fixture
@@ -45,3 +49,13 @@ def shop(any_broker: TestBroker, vhost: str) -> Iterator[Shop]:
 def watched_broker(any_broker: TestBroker, transactional_db: None) -> Broker:
     """The broker `shop` in Warren."""
     return register_test_broker(any_broker, "shop")
+
+
+@pytest.fixture
+def api():
+    return make_api_client(make_user("root", Role.ADMINISTRATOR))
+
+
+@pytest.fixture
+def admin(api):
+    return signed_in(api.user)

@@ -23,22 +23,12 @@ from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.messages.dead_letters import replay, run_job_inline
 from tests.support.messages.scans import scan_queue
-from tests.support.warren.pages import Page, signed_in
+from tests.support.warren.pages import Page
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 
 BODIES = [b"a", b"b", b"b"]
 DELIVERIES = [Delivery(1, False, b"orders", b"key", b"\x10\x00\x02", body) for body in BODIES]
-
-
-@pytest.fixture
-def api():
-    return make_api_client(make_user("root", Role.ADMINISTRATOR))
-
-
-@pytest.fixture
-def admin(api):
-    return signed_in(api.user)
 
 
 @pytest.fixture

@@ -1,0 +1,200 @@
+"""What can go wrong in a replay although RabbitMQ confirms every message."""
+
+import re
+from dataclasses import replace
+
+import pika
+import pytest
+from pika.exceptions import ChannelClosedByBroker
+
+from brokers.jobs.models import LIVE, Job
+from brokers.messages.replay import ledger
+from brokers.messages.replay.dry_run import dry_run_replay
+from brokers.messages.replay.spec import Spec, Target
+from brokers.problems.detection.registry import get_detectors
+from brokers.rabbitmq.amqp10.session import Session
+from brokers.registry.connections import get_amqp_address
+from tests.messages.auto_scans.site import poll_now
+from tests.messages.replays.dialogs import open_replay_dialog
+from tests.messages.replays.test_undo import open_job, run_job
+from tests.support.messages.collecting import confirm_collecting
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+from tests.support.messages.scans import scan_queue
+from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.waiting import wait_until
+from tests.support.warren.detectors import run_detector
+from tests.support.warren.pages import Page
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+
+OWN_QUEUE = Target("own_queue", keep_routing_key=True)
+
+
+def add_subscriber(shop):
+    """With a second subscriber, a replay to `work` needs Warren's exchange."""
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
+
+
+def wait_for_consumer(shop):
+    def is_listed():
+        consumers = shop.broker.api("GET", f"queues/{shop.vhost}/work").get("consumer_details", [])
+        return any(one["channel_details"] or one["consumer_tag"].isdigit() for one in consumers)
+
+    wait_until(is_listed, 30, "the consumer is listed")
+
+
+@pytest.fixture
+def narrow_user(any_broker, vhost):
+    name, password = any_broker.make_monitoring_user()
+    any_broker.api("PUT", f"permissions/{vhost}/{name}", {"configure": "", "write": "^orders$", "read": "work"})
+    amqp = re.sub("//.*@", f"//{name}:{password}@", any_broker.amqp)
+    yield replace(any_broker, amqp=amqp, username=name, password=password)
+    any_broker.delete_user(name)
+
+
+def test_preview_names_the_permission_that_a_retry_needs(watched_broker, vhost, shop, admin, api, narrow_user):
+    add_subscriber(shop)
+    shop.dead_letter([b"a", b"b"])
+    scan_queue(watched_broker, vhost)
+    with narrow_user.connect(vhost) as application:
+
+        def retry():
+            channel = application.channel()
+            channel.confirm_delivery()
+            channel.basic_publish("warren.replay.work", "order.created", b"a")
+
+        application.channel().basic_consume("work", lambda *_: None, auto_ack=True)
+        wait_for_consumer(shop)
+        dialog = open_replay_dialog(admin, watched_broker, vhost, first="1")
+        assert f"User {narrow_user.username} may write to the original exchange" in dialog.text
+        assert "Undo keeps the originals" in dialog.text
+        dialog.submit(do="start")
+        assert not Job.objects.filter(state__in=LIVE).exists()
+        dialog.submit(do="start", **{f"retries.{b'work'.hex()}": "yes"})
+        assert "which Warren can’t see" in api.call("GET", f"/replays/{run_job().pk}").json()["outcome_summary"]
+        with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
+            retry()
+        assert open_replay_dialog(admin, watched_broker, vhost).fields[f"retries.{b'work'.hex()}"] == "yes"
+
+        write = "^orders$" + re.search(r"Add (\S+) to the user", dialog.text)[1]
+        permissions = {"configure": "", "write": write, "read": "work"}
+        shop.broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", permissions)
+        retry()
+        assert "Retries from" not in open_replay_dialog(admin, watched_broker, vhost).text
+
+
+def test_unreadable_permissions_are_unknown(any_broker, vhost, shop, admin, narrow_user):
+    add_subscriber(shop)
+    shop.dead_letter([b"a"])
+    everything = dict.fromkeys(("configure", "write", "read"), ".*")
+    any_broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", everything)
+    shop.channel.basic_consume("work", lambda *_: None)
+    wait_for_consumer(shop)
+    broker = register_test_broker(narrow_user)
+    scan_queue(broker, vhost)
+    assert "permissions of work’s consumers are unknown" in open_replay_dialog(admin, broker, vhost).text
+
+
+def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, api, request):
+    if shop.broker.release < (4, 0):
+        pytest.skip("RabbitMQ 3 converts AMQP 1.0 messages when they are published.")
+    shop.dead_letter([b"a", b"b", b"c"])
+    shop.channel.basic_publish("", "work", b"new")
+    session = Session(get_amqp_address(watched_broker, vhost), 20)
+    request.addfinalizer(session.abort)
+    session.open("shop")
+    session.begin()
+    session.receive("/queues/work")
+    wait_for_consumer(shop)
+    poll_now(watched_broker.pk)
+    scan_queue(watched_broker, vhost)
+
+    dialog = open_replay_dialog(admin, watched_broker, vhost, first="1")
+    assert "lose subject" in dialog.submit(do="start").text
+    assert not Job.objects.filter(state__in=LIVE).exists()
+    dialog.submit(do="start", accept_amqp10="on")
+    assert "lose subject" in open_job(admin, run_job()).text
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "dry_run": True}
+    assert "lose subject" in api.call("POST", "/replays", body).text
+    path = f"/brokers/{watched_broker.pk}/queues/{vhost}/dead/messages/take"
+    assert "lose subject" in api.call("POST", path, {"count": 1}).text
+
+    confirm_collecting(watched_broker, vhost, "dead")
+    detector = get_detectors()["stored_messages"]
+    (finding,) = run_detector(detector, watched_broker).findings
+    rule = Page.open(admin, finding.links[0][1])
+    assert "Nothing was changed" in rule.press("Start collecting").text
+    rule.press("Start collecting", accept_amqp10="on")
+    assert not run_detector(detector, watched_broker).findings
+
+
+def test_a_new_dead_letter_queue_only_warns(watched_broker, vhost, shop, api):
+    shop.dead_letter([b"a"] * 6)
+    shop.channel.queue_delete("work")
+    shop.channel.queue_declare("work.dlq", durable=True)
+    for queue, dead in (("work", "work.dlq"), ("other", "dead")):
+        arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
+        shop.channel.queue_declare(queue, durable=True, arguments=arguments)
+    shop.channel.queue_bind("work", "orders", "order.*")
+    job = replay(watched_broker, vhost, target=OWN_QUEUE)
+    assert shop.bodies("work") == [b"a"] * 6
+    assert "now lead elsewhere" in api.call("GET", f"/replays/{job.pk}").json()["outcome_summary"]
+
+
+def test_an_archive_outlives_its_vhost(any_broker, watched_broker, vhost, shop, admin, api):
+    gone = Shop(any_broker, any_broker.make_vhost())
+    gone.dead_letter([b"a"])
+    gone.close()
+    api.call("POST", f"/brokers/{watched_broker.pk}/queues/{gone.vhost}/dead/messages/take", {"count": 1})
+    any_broker.delete_vhost(gone.vhost)
+    dialog = open_replay_dialog(admin, watched_broker, gone.vhost, archived="1")
+    dialog.submit(to="queue", to_queue="work", to_vhost=vhost).submit(do="start")
+    assert run_job().state == "done"
+    assert [(method.routing_key, body) for method, _, body in shop.take("work")] == [("order.created", b"a")]
+
+
+def test_a_move_to_a_queue_without_consumers_needs_no_options(watched_broker, vhost, shop, admin):
+    shop.channel.queue_declare("parking", durable=True)
+    channel = shop.connection.channel()
+    for number in range(3000):
+        channel.basic_publish("", "dead", b"%d" % number, pika.BasicProperties(delivery_mode=2))
+    shop.wait("dead", 3000)
+    scan_queue(watched_broker, vhost)
+    open_replay_dialog(admin, watched_broker, vhost).submit(to="queue", to_queue="parking").submit(do="start")
+    assert run_job().detail == "3,000 sent."
+    assert shop.count("parking") == 3000
+
+
+@pytest.mark.timeout(300)
+def test_federation_and_the_exchange_limit_are_named(tmp_path, request):
+    local_cluster = LocalCluster(tmp_path / "node", "4.3")
+    request.addfinalizer(local_cluster.stop)
+    node = local_cluster.start(1, config="cluster_exchange_limit = 40\n", plugins=["rabbitmq_federation"])
+    broker = register_test_broker(node)
+    shop = Shop(node, node.make_vhost())
+    downstream = Shop(node, node.make_vhost())
+    add_subscriber(shop)
+    shop.dead_letter([b"a", b"b"])
+    replay(broker, shop.vhost, target=OWN_QUEUE, first=1)
+    upstream = {"value": {"uri": f"amqp:///{shop.vhost}"}}
+    node.api("PUT", f"parameters/federation-upstream/{downstream.vhost}/up", upstream)
+    policy = {"pattern": "^warren", "apply-to": "exchanges", "definition": {"federation-upstream-set": "all"}}
+    node.api("PUT", f"policies/{downstream.vhost}/all", policy)
+    add_subscriber(downstream)
+    downstream.dead_letter([b"c"])
+
+    def preview(vhost):
+        return dry_run_replay(broker, Spec(vhost, "dead", target=OWN_QUEUE))
+
+    assert "federates Warren’s exchange" in str(preview(downstream.vhost).warnings)
+    replay(broker, downstream.vhost, target=OWN_QUEUE)
+    wait_until(lambda: "A downstream federates" in str(preview(shop.vhost).stay), 30, "the link is running")
+
+    node.delete_vhost(downstream.vhost)
+    shop.channel.exchange_delete("warren.replay.work")
+    for number in range(40):
+        node.api("PUT", f"exchanges/{shop.vhost}/filler-{number}", {"type": "direct"}, expect=(201, 400))
+    job = replay(broker, shop.vhost, target=OWN_QUEUE)
+    assert "cluster_exchange_limit" in job.detail + next(ledger.iter_logged_messages(job.pk)).entry.note
+    assert shop.count("dead") == 1

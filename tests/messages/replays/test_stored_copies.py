@@ -1,0 +1,143 @@
+"""Damaged segments, and the links between a message's attempts."""
+
+import pytest
+
+from brokers.jobs.models import Job
+from brokers.messages.models import ArchivedMessage, ArchiveSegment
+from brokers.messages.undo.copies import iter_undo_copies
+from brokers.problems.detection.registry import get_detectors
+from dashboard.accounts.models import Role
+from tests.messages.auto_scans.site import poll_now
+from tests.messages.replays.dialogs import open_replay_dialog
+from tests.messages.replays.test_undo import open_job, run_job
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
+from tests.support.messages.dead_letters import replay
+from tests.support.messages.scans import scan_queue
+from tests.support.warren.detectors import run_detector
+from tests.support.warren.pages import Page
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+
+
+@pytest.fixture
+def archive(watched_broker, vhost, shop, api):
+    def take_all():
+        path = f"/brokers/{watched_broker.pk}/queues/{vhost}/dead/messages/take"
+        assert api.status(path, "POST", {"count": shop.count("dead")}) == 200
+
+    return take_all
+
+
+@pytest.fixture
+def damaged(shop, archive):
+    """Three segments, of which the second is damaged."""
+    for bodies in ([b"first"], [b"lost", b"lost too"], [b"last"]):
+        shop.dead_letter(bodies)
+        archive()
+    segment = ArchiveSegment.objects.get(count=2)
+    segment.sealed = bytes(segment.sealed)[:-1]
+    segment.save()
+
+
+def reject_first(shop, count):
+    """Fail the first messages in the work queue, and process the others."""
+    for _ in range(count):
+        shop.channel.basic_reject(shop.channel.basic_get("work")[0].delivery_tag, requeue=False)
+    shop.take("work")
+    shop.wait("dead", count)
+
+
+@pytest.mark.usefixtures("damaged")
+def test_replay_skips_and_counts_a_damaged_segment(watched_broker, vhost, shop, api, admin):
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "inbox": True}
+    assert "is damaged" in api.call("POST", "/replays", body | {"dry_run": True}).text
+    job = replay(watched_broker, vhost, from_archive=True)
+    assert shop.bodies("work") == [b"first", b"last"]
+    result = api.call("GET", f"/replays/{job.pk}").json()
+    assert (result["outcome"], result["counts"]["damaged"], result["counts"]["held"]) == ("incomplete", 2, 2)
+    assert "2 sent, 2 skipped as damaged" in open_job(admin, job).text
+
+
+@pytest.mark.usefixtures("damaged")
+def test_damage_is_a_problem_until_its_messages_are_deleted(watched_broker, vhost, shop, admin):
+    assert "damaged" in Page.open(admin, f"/brokers/{watched_broker.pk}/archive", vhost=vhost, name="dead").text
+    poll_now(watched_broker.pk)
+    detector = get_detectors()["stored_messages"]
+    (finding,) = run_detector(detector, watched_broker).findings
+    url = finding.links[0][1]
+    assert "Deleted 2 messages" in Page.open(admin, url).press("Delete damaged messages", typed="dead").text
+    assert not run_detector(detector, watched_broker).findings
+    assert replay(watched_broker, vhost, from_archive=True).detail == "2 sent."
+    assert shop.bodies("work") == [b"first", b"last"]
+
+
+@pytest.mark.usefixtures("damaged")
+def test_put_back_returns_the_intact_messages(watched_broker, vhost, shop, api):
+    body = {"vhost": vhost, "queue": "dead", "ids": None}
+    assert "2 of 4 messages stayed" in api.call("POST", f"/brokers/{watched_broker.pk}/inbox/put-back", body).text
+    assert shop.bodies("dead") == [b"first", b"last"]
+
+
+@pytest.mark.parametrize("from_archive", [False, True])
+def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost, shop, admin, archive, from_archive):
+    read = archive if from_archive else lambda: scan_queue(watched_broker, vhost)
+    bodies = [b"a", b"twin", b"twin", b"z"]
+    shop.dead_letter(bodies)
+    read()
+    job = replay(watched_broker, vhost, from_archive=from_archive, keeps_undo=True)
+    reject_first(shop, 2)
+    read()
+    dialog = open_job(admin, job).follow("Put back…")
+    dialog.press("Put back")
+    assert run_job().state == "done"
+    assert sorted(message.body for _, message in iter_undo_copies(job.pk)) == [b"a", b"twin"]
+    assert "Skip the 2 that already came back" in dialog.text
+    assert "every message has already come back" in dialog.press("Put back").text
+    replay(watched_broker, vhost, from_archive=from_archive)
+    assert sorted(shop.bodies("work")) == bodies
+
+
+@pytest.mark.parametrize(("query", "count"), [("", 2), ("?skip_returned=true", 1)])
+def test_api_puts_back_everything_unless_asked(watched_broker, vhost, shop, api, query, count):
+    shop.dead_letter([b"a", b"b"])
+    job = replay(watched_broker, vhost, keeps_undo=True)
+    reject_first(shop, 1)
+    scan_queue(watched_broker, vhost)
+    assert api.status(f"/replays/{job.pk}/put-back{query}", "POST") == 201
+    assert run_job().counts["put_back"] == count
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_erasing_a_result_covers_every_attempt(watched_broker, vhost, shop, api, admin, archive, is_deleted):
+    shop.dead_letter([b"customer-77", b"other"])
+    for _ in range(2):
+        replay(watched_broker, vhost, keeps_undo=True)
+        reject_first(shop, 2)
+    archive()
+    search = Page.open(admin, "/dead-letters/search", q="customer-77")
+    if is_deleted:
+        api.call("POST", f"/brokers/{watched_broker.pk}/inbox/discard", {"vhost": vhost, "queue": "dead", "ids": None})
+    assert "Erased 3 copies" in search.follow("Erase…").press("Erase this message").text
+    assert not api.call("GET", "/messages/search?q=customer-77").json()["items"]
+    assert ArchivedMessage.objects.exclude(segment=None).count() == (not is_deleted)
+    for job in Job.objects.filter(params__keeps_undo=True):
+        replay(watched_broker, vhost, from_archive=True, undo_of=job.pk)
+    assert shop.bodies("work") == [b"other"] * (2 + is_deleted)
+
+
+def test_erasing_needs_the_permission_the_count_and_an_empty_queue(watched_broker, vhost, shop, api, admin):
+    shop.dead_letter([b"customer-77"])
+    scan_queue(watched_broker, vhost)
+    (found,) = api.call("GET", "/messages/search?q=customer-77").json()["items"]
+    body = {name: found[name] for name in ("vhost", "queue", "digest")}
+    path = f"/brokers/{watched_broker.pk}/messages/erase"
+    assert "still in dead" in api.call("POST", path, body).text
+    open_replay_dialog(admin, watched_broker, vhost, "delete").submit(do="start", typed="dead")
+    run_job()
+    confirmed = body | {"expected_messages": 1}
+    assert make_api_client(make_user("viewer", Role.VIEWER)).status(path, "POST", confirmed) == 403
+    assert api.status(path, "POST", body) == 409
+    assert "digest of a search result" in api.call("POST", path, confirmed | {"digest": "x"}).text
+    assert api.call("POST", path, confirmed).json() == {"deleted": 1}
+    assert not ArchiveSegment.objects.exists()
