@@ -12,8 +12,9 @@ from brokers.access.usage.operations import UsageOperation
 from brokers.core import clock
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.registry.details import NodeDetail, QueueDetail
+from brokers.registry.details import NodeDetail
 from brokers.registry.models import BrokerObject
+from brokers.registry.stored_details import load_queue_details
 
 LOST_FIELDS: Final = (
     "AMQP 1.0 messages lose subject, to, absolute-expiry-time, group-sequence, reply-to-group-id, the footer and "
@@ -27,14 +28,15 @@ _RECENT_MS: Final = 7 * clock.DAY_MS
 
 def has_amqp10_clients(broker_id: int, vhost: str, queue: str, sources: Collection[str] = ()) -> bool:
     """Return whether polls have seen such clients on a queue, on `sources`, or on the queues that dead-letter to it."""
-    names = {queue, derive_work_queue_name(queue), *sources}
-    for own in _load_details(broker_id, vhost, [queue]):
-        names.update(own.all_source_queues.names)
-    details = _load_details(broker_id, vhost, names)
-    if any(one.has_amqp10_consumers for one in details):
+    own = load_queue_details(broker_id, vhost, [queue])
+    names = {derive_work_queue_name(queue), *sources}.union(*(one.all_source_queues.names for one in own))
+    upstream = load_queue_details(broker_id, vhost, names - {queue})
+    if any(one.has_amqp10_consumers for one in own + upstream):
         return True
     # An AMQP 0-9-1 consumer gets the same conversion as Warren. RabbitMQ doesn't list publishers by queue.
-    return not any(one.last_clients for one in details) and _has_amqp10_connections(broker_id, vhost)
+    consumed = [one for one in upstream if not one.waits] or own
+    has_known_consumers = bool(consumed) and all(one.last_clients for one in consumed)
+    return not has_known_consumers and _has_amqp10_connections(broker_id, vhost)
 
 
 def describe_amqp10_loss(broker_id: int, vhost: str, queue: str) -> str:
@@ -44,11 +46,6 @@ def describe_amqp10_loss(broker_id: int, vhost: str, queue: str) -> str:
 def stores_amqp10(version: str) -> bool:
     """Before 4.0, a plugin converts each message to AMQP 0-9-1 when it is published."""
     return not version.startswith("3.")
-
-
-def _load_details(broker_id: int, vhost: str, names: Collection[str]) -> list[QueueDetail]:
-    rows = BrokerObject.objects.filter(broker=broker_id, kind=Kind.QUEUE.value, vhost=vhost, name__in=names)
-    return [msgspec.json.decode(bytes(one) or b"{}", type=QueueDetail) for one in rows.values_list("detail", flat=True)]
 
 
 def _has_amqp10_connections(broker_id: int, vhost: str) -> bool:

@@ -31,3 +31,13 @@ def delete_damaged_segments(ids: list[int], by_whom: str) -> int:
     erase_messages(ArchivedMessage.objects.filter(segment__in=counts), Place.DISCARDED, by_whom, note="Damaged.")
     segments.delete_segments(ArchiveSegment.objects.filter(pk__in=counts, job_id__isnull=False))
     return sum(counts.values())
+
+
+def repair_segments(stored: QuerySet[ArchiveSegment], backup: QuerySet[ArchiveSegment]) -> None:
+    """Replace the content of damaged segments with that of a backup, if they haven't changed since."""
+    same = ("expires_ms", "count", "content_bytes", "stored_bytes")
+    for segment in stored.filter(pk__in=find_damage(stored)).select_related("key").defer("sealed"):
+        cipher = find_cipher(segment.key.sealed_key)
+        twin = backup.filter(pk=segment.pk, **{name: getattr(segment, name) for name in same}).first()
+        if twin and cipher and is_intact(cipher, twin.sealed):
+            stored.filter(pk=segment.pk).update(sealed=twin.sealed, is_damaged=None)

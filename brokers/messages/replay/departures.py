@@ -44,6 +44,8 @@ _WAS_IN_ARCHIVE: Final = "This message may have been archived before."
 _MAX_LOST_ACKS: Final = 20_000
 # It also writes them when it goes idle, so older acks are taken to be on disk.
 _UNWRITTEN_MS: Final = 10 * clock.MINUTE_MS
+# A quorum queue forgets only about 0.1 s, but Warren learns of a crash with its next poll.
+_UNWRITTEN_QUORUM_MS: Final = clock.MINUTE_MS
 _STOPS: Final = ("unreachable", "downtime", "node_down", "node_restarted")
 _MAX_STOPS: Final = 20
 _Period = tuple[int, int]
@@ -132,14 +134,18 @@ def load_redelivery_tracker(
     departed = RedeliveryTracker()
     restarted_ms = fetch_last_restart_ms(broker)
     jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker.pk, vhost, queue)).order_by("pk")
-    if restarted_ms is not None and any(load_state(job.progress).read_whole_ms > restarted_ms for job in jobs):
+    read_whole_ms = max((load_state(job.progress).read_whole_ms for job in jobs), default=0)
+    if restarted_ms is not None and read_whole_ms > restarted_ms:
         # The whole queue has been read since the restart, so its redeliveries have been handled.
         restarted_ms = 0
     # Messages restored by a later restart are not part of the count, whichever replay sent them.
     later = counted_ms is not None and (restarted_ms is None or restarted_ms >= counted_ms)
     # Acks are written in order. A crash that lost an earlier job's acks has also restored all of this job's messages.
     until_ms = math.inf if has_grown or counted_ms is None else counted_ms
-    periods = [] if is_quorum else _list_lossy_periods(broker, restarted_ms, until_ms)
+    # Acks that reached the broker in these periods may not have reached its disk.
+    unwritten_ms = _UNWRITTEN_QUORUM_MS if is_quorum else _UNWRITTEN_MS
+    stops = [at_ms for at_ms in _list_stops(broker, restarted_ms) if read_whole_ms <= at_ms < until_ms]
+    periods = [(at_ms - unwritten_ms, at_ms) for at_ms in stops]
     for job in jobs:
         if job.params.get("undo_of") and job.counts.get("put_back"):
             _forget_messages_put_back(departed, job)
@@ -234,15 +240,14 @@ def fetch_last_restart_ms(broker: Broker) -> int | None:
     return clock.now_ms() - min(uptimes) if uptimes and len(uptimes) == len(nodes) else None
 
 
-def _list_lossy_periods(broker: Broker, restarted_ms: int | None, until_ms: float) -> list[_Period]:
-    """Return the periods whose acks reached the broker, but may not have reached its disk before a crash."""
+def _list_stops(broker: Broker, restarted_ms: int | None) -> list[int]:
+    """Return the times at which a node may have just crashed."""
     if restarted_ms == 0:
         return []
     last_ms = clock.now_ms() if restarted_ms is None else restarted_ms
     # A node can have stopped long before it started again, and more than once.
     stops = BrokerEvent.objects.filter(broker=broker, kind__in=_STOPS, at_ms__lt=last_ms).order_by("-at_ms")
-    times = [last_ms, *stops.values_list("at_ms", flat=True)[:_MAX_STOPS]]
-    return [(at_ms - _UNWRITTEN_MS, at_ms) for at_ms in times if at_ms < until_ms]
+    return [last_ms, *stops.values_list("at_ms", flat=True)[:_MAX_STOPS]]
 
 
 def _match_periods(field: str, periods: Sequence[_Period]) -> Q:

@@ -88,8 +88,9 @@ class DestinationChooser:
         return ""
 
     def _was_replaced(self, queue: str, address: Address) -> bool:
-        """Return whether another version of a queue has taken over its binding, as `pay.v2` has for `pay.v1`."""
-        return any(_VERSION.sub("", name) == _VERSION.sub("", queue) for name in self._paths.find_receivers(address))
+        """Return whether another version of a deleted queue has its binding, such as `pay.v2` for `pay.v1`."""
+        stems = {_VERSION.sub("", name) for name in self._paths.find_receivers(address)}
+        return queue not in self._paths.topology.queues and _VERSION.sub("", queue) in stems
 
     def _send_back(self, source: Source, arrival: Address) -> Destination:
         origin = source.origin

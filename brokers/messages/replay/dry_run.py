@@ -130,7 +130,13 @@ def forecast_replay_without_reading(
     if spec.target.kind == "queue" and not spec.target.keep_routing_key:
         lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
     full = predict_overflow_from_message_count(spec, total, *where)
-    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=_list_queue_risks(spec, source))
+    if spec.target.keep_routing_key:
+        check = RiskCheck(spec, source, where[0], fetch_topology(*where))
+        check.add_unread_messages()
+        risks = check.list_risks()
+    else:
+        risks = _list_queue_risks(spec, source)
+    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=risks)
 
 
 def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:

@@ -18,9 +18,11 @@ from brokers.messages.replay.retry_permissions import check_retry_access, list_c
 from brokers.messages.replay.spec import Spec
 from brokers.messages.undo.copies import KEPT_DAYS
 from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.management.structs import Consumer
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.models import Broker
+from brokers.registry.stored_details import load_queue_details
 from brokers.topology.reading import Topology
 
 logger = logging.getLogger(__name__)
@@ -60,8 +62,20 @@ class RiskCheck:
             self._has_amqp10_body = True
         if source.is_unexpected:
             self._has_unexpected_source = self._spec.target.kind in {"own_queue", "origin"}
-        if outgoing.destination.uses_replay_exchange and source.received:
+        if outgoing.destination.uses_replay_exchange and source.received and len(self._routes) < _MAX_QUEUES:
             self._routes.add((outgoing.destination.queue, source.received[0]))
+
+    def add_unread_messages(self) -> None:
+        """Assume that Warren's exchange stands in for each exchange that a possible target shares with other queues."""
+        spec = self._spec
+        own = load_queue_details(self._source.pk, spec.vhost, [spec.queue])
+        sources = {derive_work_queue_name(spec.queue)}.union(*(one.all_source_queues.names for one in own))
+        targets = {spec.target.queue} if spec.target.queue else sources
+        routes = []
+        for exchange in self._topology.exchanges:
+            bound = {place.name for place in self._topology.router.get_destinations(exchange)}
+            routes += [(queue, exchange.encode()) for queue in bound & targets if exchange and len(bound) > 1]
+        self._routes.update(sorted(routes)[:_MAX_QUEUES])
 
     def list_risks(self) -> tuple[Risk, ...]:
         risks = [risk for route in sorted(self._routes) for risk in self._get_route_risks(*route)]

@@ -25,10 +25,13 @@ def read_replay_key(properties: bytes) -> bytes:
     return read_own_header(properties, REPLAY_KEY) if read_replay_id(properties) else b""
 
 
-def load_failure_ids(job_ids: Collection[int]) -> set[bytes]:
-    """Return the IDs by which Warren recognized these jobs' messages when they failed again."""
-    rows = RepeatFailure.objects.filter(job_id__in=job_ids, is_certain=True)
-    return set(map(bytes, rows.values_list("message_id", flat=True)))
+def load_failure_ids(job_id: int) -> set[bytes]:
+    """Return the IDs by which Warren recognized a job's messages when they failed again."""
+    rows = RepeatFailure.objects.filter(job_id=job_id, is_certain=True)
+    ids = set(map(bytes, rows.values_list("message_id", flat=True)))
+    sent = ledger.iter_logged_messages(job_id, ledger.ARRIVED) if ids else ()
+    # If several messages share their library's ID, it doesn't show which one came back.
+    return ids - {body_id for body_id, count in Counter(line.entry.body_id for line in sent).items() if count > 1}
 
 
 def iter_scanned_failures(scans: Iterable[Scan], tokens: Collection[str]) -> Iterator[store.StoredMessage]:
@@ -47,11 +50,9 @@ def count_returned_originals(job_id: int) -> Counter[bytes]:
     spec = parse_replay_spec(job.params)
     scans = store.get_usable_scans().filter(broker=spec.target.broker_id or job.broker_id, vhost=spec.target_vhost)
     scanned = iter_scanned_failures(filter(store.can_decrypt, scans), {spec.token})
-    ids = (load_failure_ids([job_id]) | {read_publish_id(message.raw.properties) for message in scanned}) - {b""}
+    ids = (load_failure_ids(job_id) | {read_publish_id(message.raw.properties) for message in scanned}) - {b""}
     if not ids:
         return Counter()
-    sent = [line.entry for line in ledger.iter_logged_messages(job_id, ledger.ARRIVED)]
-    # If several messages share their library's ID, it doesn't show which one came back.
-    ids -= {body_id for body_id, count in Counter(entry.body_id for entry in sent).items() if count > 1}
+    sent = (line.entry for line in ledger.iter_logged_messages(job_id, ledger.ARRIVED))
     returned = Counter(entry.digest for entry in sent if entry.publish_id in ids or entry.body_id in ids)
     return returned & Counter(hash_message(message) for _, message in iter_undo_copies(job_id))

@@ -12,7 +12,7 @@ from django.db.models import Max, Q, QuerySet
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments
-from brokers.messages.archive.contents import ERASED, erase_messages
+from brokers.messages.archive.contents import ERASED, erase_messages, load_contents
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, ReplayEdit, Scan
@@ -48,6 +48,8 @@ class MessageCopies:
         self.edits = ReplayEdit.objects.filter(job__in=self._jobs)
         stored = self._get_rows().filter(place__in=WITH_CONTENT).values_list("pk", flat=True)
         self.archived = ArchivedMessage.objects.filter(pk__in=list(stored))
+        if len(load_contents(self.archived.all(), skips_damaged=True)) < len(stored):
+            raise ReplayError("A copy of this message is damaged. Delete the damaged messages under Problems first.")
 
     def erase(self, by_whom: str) -> None:
         """Call this outside a transaction. The scans come last, so that a search still finds an unfinished erasure."""
@@ -70,18 +72,18 @@ class MessageCopies:
         is_recent = ~Q(ended_ms__lt=clock.now_ms() - KEPT_MS - clock.DAY_MS)
         has_copies = Q(pk__in=get_safety_copies().values("job")) | Q(pk__in=ReplayEdit.objects.values("job"))
         jobs = list(self._replays.filter(is_recent | has_copies))
-        failure_ids = load_failure_ids([job.pk for job in jobs])
-        self._add_story(queue, failure_ids)
+        failure_ids = {job: load_failure_ids(job.pk) for job in jobs if job.params["queue"] == queue}
+        self._add_story(queue)
         known = 0
         while known < len(self._digests) + len(self._keys):
             known = len(self._digests) + len(self._keys)
             for job in jobs:
-                self._add_ledger(job, failure_ids)
+                self._add_ledger(job, failure_ids.get(job, set()))
             for message in iter_scanned_failures(self._scans, {job.params.get("token") for job in self._jobs}):
                 if read_replay_key(message.raw.properties) in self._keys:
                     self._digests.add(bytes.fromhex(message.digest))
 
-    def _add_story(self, queue: str, failure_ids: set[bytes]) -> None:
+    def _add_story(self, queue: str) -> None:
         """Start with the steps that the search result shows."""
         matches = [self._match(scan) for scan in self._scans if scan.queue == queue]
         if not any(one.mask.any() for one in matches):
@@ -90,15 +92,16 @@ class MessageCopies:
         for step in (step for number in range(len(stories.failed_s)) for step in stories.get_steps(number)):
             self._digests.add(bytes.fromhex(step.digest))
             raw = next(iter_messages(step.scan, step.index, [step.row])).raw
-            self._keys |= ({read_replay_key(raw.properties)} - {b""}) | ({hash_body_id(raw.body)} & failure_ids)
+            self._keys |= {read_replay_key(raw.properties), hash_body_id(raw.body)} - {b""}
 
     def _add_ledger(self, job: Job, failure_ids: set[bytes]) -> None:
         for line in ledger.iter_logged_messages(job.pk):
             entry = line.entry
-            if entry.digest in self._digests or entry.key in self._keys or entry.body_id in self._keys:
+            has_returned = entry.body_id in failure_ids and entry.body_id in self._keys
+            if entry.digest in self._digests or entry.key in self._keys or has_returned:
                 self._jobs.add(job)
                 self._digests.add(entry.digest)
-                self._keys |= ({entry.key} - {b""}) | ({entry.body_id} & failure_ids)
+                self._keys |= {entry.key, entry.body_id} - {b""}
 
     def _match(self, scan: Scan) -> Matches:
         index = load_index(scan)

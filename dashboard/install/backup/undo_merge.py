@@ -10,7 +10,7 @@ from django.db.models import Max, QuerySet, Sum
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
-from brokers.messages.archive.damage import find_damage
+from brokers.messages.archive.damage import find_damage, repair_segments
 from brokers.messages.models import ArchiveSegment, LedgerBatch
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
@@ -37,6 +37,8 @@ class UndoMerge:
         erasures = _load_erasures(DEFAULT_DB_ALIAS) | _load_erasures(source)
         self.erased_jobs = _find_erased_jobs(DEFAULT_DB_ALIAS, erasures)
         self.erased_incoming_jobs = _find_erased_jobs(source, erasures)
+        # Taking all of a job's copies from the backup would bring back those that were used or erased.
+        repair_segments(_get_copies(DEFAULT_DB_ALIAS), _get_copies(source))
         newer = self._find_jobs_with_newer_copies(source, is_damaged=is_damaged)
         self.outdated_jobs = {self._incoming_ids[pk] for pk in newer & self._incoming_ids.keys()}
         self.outdated_jobs |= self.erased_incoming_jobs
@@ -74,9 +76,9 @@ class UndoMerge:
         newer = set()
         for pk in current.keys() | current_uses.keys():
             other = self._incoming_ids.get(pk, 0)
-            ours = current.get(pk, (0, 0))
-            theirs = incoming.get(other, (0, 0))
-            is_intact = not is_damaged and all(readable == total for readable, total in (ours, theirs))
+            ours = current.get(pk, (0, 0, 0))
+            theirs = incoming.get(other, (0, 0, 0))
+            is_intact = not is_damaged and all(readable == total for readable, total, _ in (ours, theirs))
             lead = current_uses[pk] - incoming_uses[other] if is_intact else 0
             if lead > 0 or (lead == 0 and ours > theirs):
                 newer.add(pk)
@@ -84,7 +86,7 @@ class UndoMerge:
 
     def _list_missing_follow_ups(self, source: str, kept_owners: set[int | None]) -> list[Job]:
         """These jobs show which copies are in doubt, and tell the next restore which ones were used."""
-        incoming = _count_copies(source)
+        incoming = _count_by_job(_get_copies(source))
         owners = kept_owners | {pk for pk, other in self._incoming_ids.items() if other in incoming}
         known = kept_owners | self._incoming_ids.keys()
         follow_ups = _get_follow_ups(DEFAULT_DB_ALIAS)
@@ -125,14 +127,20 @@ def _find_erased_jobs(using: str, erasures: set[tuple[int, str, str]]) -> set[in
     return erased
 
 
-def _count_copies(using: str) -> dict[int, tuple[int, int]]:
-    """Return the number of readable copies and of all copies, by job."""
-    copies = ArchiveSegment.objects.using(using).exclude(job_id=None)
-    lost = find_unreadable_segments(using) | copies.filter(pk__in=find_damage(copies))
-    unreadable = Counter(dict(lost.values_list("job_id").annotate(Sum("count"))))
-    return {
-        pk or 0: (total - unreadable[pk], total) for pk, total in copies.values_list("job_id").annotate(Sum("count"))
-    }
+def _get_copies(using: str) -> QuerySet[ArchiveSegment]:
+    return ArchiveSegment.objects.using(using).exclude(job_id=None)
+
+
+def _count_by_job(stored: QuerySet[ArchiveSegment]) -> Counter[int]:
+    return Counter({pk or 0: total for pk, total in stored.values_list("job_id").annotate(Sum("count"))})
+
+
+def _count_copies(using: str) -> dict[int, tuple[int, int, int]]:
+    """Return each job's number of copies with a known key, of all copies, and of undamaged ones."""
+    copies = _get_copies(using)
+    unreadable = _count_by_job(find_unreadable_segments(using))
+    damaged = _count_by_job(copies.filter(pk__in=find_damage(copies)))
+    return {pk: (total - unreadable[pk], total, total - damaged[pk]) for pk, total in _count_by_job(copies).items()}
 
 
 def _load_job(pk: int | None, broker_id: int, vhost: str, queue: str) -> Job:

@@ -18,6 +18,7 @@ from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.messages.actions.erase import convert_errors, describe_erasure
+from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
 _NOTES = (
@@ -66,8 +67,11 @@ class MessageErasure:
             require_permission(self.actor.rights, permission, self.broker, self.vhost)
         if not self.vhost or not re.fullmatch(r"(?:[0-9a-f]{2})+", self.digest):
             raise ActionRefusedError("Use the vhost, queue and digest of a search result.")
-        scans = load_visible_scans(self.actor.rights, ScanScope(self.broker.pk, self.vhost)).scans
-        return MessageCopies(self.broker.pk, self.vhost, self.queue, bytes.fromhex(self.digest), scans)
+        visible = load_visible_scans(self.actor.rights, ScanScope(self.broker.pk, self.vhost))
+        archives = [gap for gap in measure_coverage(self.actor.rights, visible).gaps if gap.is_archive]
+        if visible.updating or any(gap.is_backlog_arriving or not gap.scan for gap in archives):
+            raise ActionRefusedError("Warren is still indexing this vhost’s messages. Try again in a minute.")
+        return MessageCopies(self.broker.pk, self.vhost, self.queue, bytes.fromhex(self.digest), visible.scans)
 
     def _describe(self, copies: MessageCopies) -> Preview:
         return Preview(

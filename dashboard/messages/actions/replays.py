@@ -145,7 +145,7 @@ def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> Dry
     report = forecast_replay_of_messages(
         messages, request.job_spec, broker, (request.to_broker or broker, request.target_vhost), rows.count()
     )
-    return _add_damaged(report, rows.filter(segment__in=get_damaged_segments()).count())
+    return _add_damaged(report, request, rows.filter(segment__in=get_damaged_segments()).count())
 
 
 def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: int, total: int) -> DryRun:
@@ -153,11 +153,13 @@ def _simulate_replay_of_copies(broker: Broker, request: ReplayRequest, job_id: i
     messages = ((one.raw, str(one.doubt.label), "") for one in islice(iter_source_messages(job_id), most))
     target = (request.to_broker or broker, request.target_vhost)
     report = forecast_replay_of_messages(messages, request.job_spec, broker, target, total)
-    return _add_damaged(report, count_damaged_copies(job_id))
+    return _add_damaged(report, request, count_damaged_copies(job_id))
 
 
-def _add_damaged(report: DryRun, count: int) -> DryRun:
-    if not count:
+def _add_damaged(report: DryRun, request: ReplayRequest, count: int) -> DryRun:
+    if request.first:
+        count = min(count, request.first - report.chosen)
+    if count <= 0:
         return report
     return replace(report, examined=report.examined + count, stay=(*report.stay, HeldBackCount(DAMAGED, count)))
 

@@ -136,7 +136,7 @@ class StartedReplay(ReplayItem):
     """A replay that was just started."""
 
     warnings: list[str] = Field(
-        description="Risks for the application, and how unclear values in the request were read."
+        description="AMQP 1.0 fields that can be lost, and how unclear values were read. A dry run finds more risks."
     )
     collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
 

@@ -217,12 +217,7 @@ class ReplayForm(Form):
             case "own_queue":
                 return replace(request, to_own_queue=True, keep_routing_key=values["keep_routing_key"])
             case "queue":
-                return replace(
-                    request,
-                    to_queue=values["to_queue"],
-                    keep_routing_key=values["keep_routing_key"],
-                    fills_idle_target=True,
-                )
+                return replace(request, to_queue=values["to_queue"], keep_routing_key=values["keep_routing_key"])
             case "exchange":
                 return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
         return request

@@ -53,7 +53,7 @@ _REASONS: Final = {
     Gap.NEWER: "Newer than the scan",
     Gap.PARTIAL: "Beyond the end of a partial scan",
     Gap.UNACKED: "Held by consumers",
-    Gap.UPDATING: "New masking or decoding settings are being applied",
+    Gap.UPDATING: "Being updated for new settings or a new version",
     Gap.NO_PERMISSION: "Requires the permission to peek",
     Gap.UNKNOWN: "Warren has no current message count",
     Gap.ARCHIVING: "Being stored in Warren",

@@ -21,6 +21,7 @@ from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.registry.stored_details import load_queue_details
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
@@ -192,6 +193,7 @@ class _ReplayDialog:
         if self.scan_status.progress or not self.form.is_valid():
             return None
         replay = self.source.limit_request(self.form.to_replay_request(self._access.target.broker))
+        replay = replace(replay, fills_idle_target=self._is_move(replay))
         if replay.select.count == 0:
             self.hint = "These messages were already replayed, archived or deleted."
             if self.form.has_filters:
@@ -209,6 +211,15 @@ class _ReplayDialog:
             self.lacks_answer = self._step == "start" and self.form.has_open_questions
             self.preview = self._build_preview(replay)
         return None
+
+    def _is_move(self, replay: ReplayRequest) -> bool:
+        """Dead letters for a stopped application still need the protection, because its fix may be wrong."""
+        if not replay.to_queue:
+            return False
+        source = load_queue_details(self._broker.pk, self.vhost, [self.queue])
+        target = load_queue_details((replay.to_broker or self._broker).pk, replay.target_vhost, [replay.to_queue])
+        has_application = any(one.last_clients and not one.is_dead_letter_queue for one in target)
+        return not (has_application and any(one.is_dead_letter_queue for one in source))
 
     def _start(self, replay: ReplayRequest) -> HttpResponse:
         consent = parse_posted_confirmation(self._request)

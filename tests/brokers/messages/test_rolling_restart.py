@@ -24,11 +24,12 @@ def fill(shop):
         shop.channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2, message_id=body.decode()))
 
 
-def test_messages_equal_to_an_earlier_job_arrive_once_and_leave_few_copies(tmp_path, request):
+@pytest.mark.parametrize("kind", ["quorum", "classic"])
+def test_messages_equal_to_an_earlier_job_arrive_once_and_leave_few_copies(tmp_path, request, kind):
     local_cluster = LocalCluster(tmp_path / "cluster", "4.3")
     request.addfinalizer(local_cluster.stop)
     cluster = local_cluster.start(3, prometheus=False)
-    shop = Shop(cluster, cluster.make_vhost(), "quorum")
+    shop = Shop(cluster, cluster.make_vhost(), kind)
     with run_balancer(local_cluster.nodes) as (amqp_port, management_port):
         broker = register_test_broker(replace(cluster, management=f"http://127.0.0.1:{management_port}"))
         broker.amqp_urls = f"amqp://127.0.0.1:{amqp_port}"
@@ -47,7 +48,7 @@ def test_messages_equal_to_an_earlier_job_arrive_once_and_leave_few_copies(tmp_p
                 local_cluster.kill(node, grace_s=60)
                 local_cluster.restart(node)
             counts = wait_for_job(job, lambda found: not found.is_live, 300).counts
-    delivered = Counter(Shop(cluster, shop.vhost, "quorum").bodies("work"))
+    delivered = Counter(Shop(cluster, shop.vhost, kind).bodies("work"))
     print(counts, len(delivered))  # noqa: T201 - the release log records the result
     assert set(delivered.values()) == {1}
     # A message that was on its way when its node stopped waits for the user's decision.

@@ -280,3 +280,13 @@ def test_a_restore_does_not_bring_back_an_erased_message(shop, backup) -> None:
     MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "other"), ("shop", "replay", "other")]
+
+
+def test_a_restore_repairs_damaged_undo_copies_and_leaves_out_the_used_ones(shop, backup) -> None:
+    job = store_undo(shop, "replay", *["used"] * 250, "damaged")
+    run("backup", backup)
+    store_undo(shop, "put back", undo_of=job.pk)
+    delete_segments(ArchiveSegment.objects.filter(count=250))
+    ArchiveSegment.objects.update(sealed=bytes(40))
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "replay", "damaged")]

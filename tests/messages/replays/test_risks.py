@@ -8,18 +8,21 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker
 
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.groups import compute_group
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dry_run import dry_run_replay
-from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.problems.detection.registry import get_detectors
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
+from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.auto_scans.site import poll_now
-from tests.messages.replays.dialogs import open_replay_dialog
+from tests.messages.replays.dialogs import Dialog, open_replay_dialog
+from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import open_job, run_job
 from tests.support.messages.collecting import confirm_collecting
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
-from tests.support.messages.scans import scan_queue
+from tests.support.messages.scans import read_messages, scan_queue
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import run_detector
@@ -27,6 +30,11 @@ from tests.support.warren.pages import Page
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
+TRACE = (
+    "org.springframework.amqp.rabbit.support.ListenerExecutionFailedException: "
+    "Listener method 'void shop.Subscribers.{}(java.lang.String)' threw exception\n"
+    "Caused by: java.lang.IllegalStateException: Timed out\n"
+)
 OWN_QUEUE = Target("own_queue", keep_routing_key=True)
 
 
@@ -82,6 +90,41 @@ def test_preview_names_the_permission_that_a_retry_needs(watched_broker, vhost, 
         shop.broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", permissions)
         retry()
         assert "Retries from" not in open_replay_dialog(admin, watched_broker, vhost).text
+
+
+def test_an_unread_queue_gets_the_permission_check_too(any_broker, watched_broker, vhost, admin, narrow_user):
+    shop = Shop(any_broker, vhost, "quorum")
+    add_subscriber(shop)
+    shop.dead_letter([b"a"])
+    with shop.connection, narrow_user.connect(vhost) as application:
+        application.channel().basic_consume("work", lambda *_: None)
+        wait_for_consumer(shop)
+        poll_now(watched_broker.pk)
+        assert "Retries from work can be lost" in open_replay_dialog(admin, watched_broker, vhost).text
+
+
+def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop, admin):
+    add_subscriber(shop)
+    shop.channel.queue_declare("error", durable=True)
+    for listener in ("index", "index", "sync"):
+        headers = {
+            "x-exception-stacktrace": TRACE.format(listener),
+            "x-exception-message": "Timed out",
+            "x-original-exchange": "orders",
+            "x-original-routingKey": "order.created",
+        }
+        shop.channel.basic_publish("", "error", listener.encode(), pika.BasicProperties(headers=headers))
+    scan = scan_queue(watched_broker, vhost, "error")
+    index, sync = (f"{url(scan, 'replay')}&group={row.key}" for row in build_group_rows(scan))
+    assert "of several subscribers" in Dialog(admin, url(scan, "replay")).submit(to="queue", to_queue="work").text
+    Dialog(admin, index).submit(to="queue", to_queue="work", first="1").submit(do="start")
+    run_job()
+    assert [Dialog(admin, one).fields["to_queue"] for one in (index, sync)] == ["work", ""]
+
+    raw = read_messages(scan, [3])[0].raw
+    former = MessageSelection(groups=(compute_group(raw.properties, raw.body).key,))
+    replay(watched_broker, vhost, "error", target=Target("queue", queue="work"), select=former)
+    assert shop.bodies("work") == [b"index", b"index", b"sync"]
 
 
 def test_unreadable_permissions_are_unknown(any_broker, vhost, shop, admin, narrow_user):
