@@ -14,6 +14,7 @@ from brokers.messages.replay.selection_filter import format_header_value
 from brokers.rabbitmq.amqp.fields import Field, encode_table, encode_value
 from brokers.rabbitmq.amqp.properties import Properties, decode_headers, decode_properties, replace_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.dead_letters.deaths import parse_deaths
 
 Part = Literal["exchange", "routing_key", "property", "header", "body"]
 Action = Literal["added", "removed", "changed"]
@@ -28,7 +29,7 @@ _PROPERTY_NAMES: Final = tuple(field.name for field in fields(Properties) if fie
 class Change:
     """A difference in `count` messages. `before` and `after` are the masked values of one of them.
 
-    The exchange and routing key are compared with those that the consumer first received.
+    The exchange, routing key and expiration are compared with those that the consumer first received.
     """
 
     part: Part
@@ -71,10 +72,10 @@ class ChangeCounter:
 
     def add(self, stored: RawMessage, sent: RawMessage, count: int = 1) -> None:
         """Add a message that stands for `count` messages. Raises CodecError."""
-        before = _split_message(stored)
+        before = _read_original_expiration(stored) | _split_message(stored)
         after = _split_message(sent)
         # Masking is slow, and only the first example of each difference needs it.
-        masked_before = cache(lambda: self._mask(stored))
+        masked_before = cache(lambda: _read_original_expiration(stored) | self._mask(stored))
         masked_after = cache(lambda: self._mask(_prepend_headers(sent, stored)))
         for key, action in _iter_differences(before, after):
             part, name = key
@@ -105,6 +106,14 @@ def _prepend_headers(sent: RawMessage, stored: RawMessage) -> RawMessage:
     """Masking hides a sensitive header's value everywhere in its message, so it must see the removed headers too."""
     headers = (*(decode_headers(stored.properties) or ()), *(decode_headers(sent.properties) or ()))
     return replace(sent, properties=replace_headers(sent.properties, encode_table(headers)))
+
+
+def _read_original_expiration(message: RawMessage) -> _Parts:
+    """RabbitMQ moves the expiration into `x-death` when it dead-letters a message."""
+    for death in parse_deaths(decode_headers(message.properties)):
+        if death.expiration and death.expiration.isdecimal():
+            return {("property", "expiration"): Field("S", death.expiration.encode())}
+    return {}
 
 
 def _split_message(message: RawMessage) -> _Parts:
