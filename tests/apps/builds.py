@@ -21,6 +21,8 @@ def install_libraries(program: str) -> None:
         install_npm_packages(ROOT / "tests/apps/rascal")
     if program == "php":
         _install_packages("php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split()))
+    if program == "ruby":
+        _install_packages("ruby", "ruby-bunny")
 
 
 def install_java() -> None:

@@ -73,6 +73,13 @@ _WATERMILL = App(
 )
 
 APPS = {
+    "bunny": App(
+        [("ruby", "tests/apps/bunny_app.rb")],
+        "shipping.dlq",
+        1,
+        {"Rejected by a consumer": 5},
+        (_REPLAY_EXCHANGE, "order.created"),
+    ),
     "celery": App(
         [(sys.executable, "-m", "tests.apps.celery_app", name) for name in ("shipping", "billing")],
         "shipping.dlq",

@@ -8,7 +8,7 @@ import sys
 from celery import Celery
 from kombu import Exchange, Queue
 
-from tests.apps.handlers import BILLING, EXCHANGE, NAMES, QUEUES, SHIPPING, handle, record_route
+from tests.apps.handlers import BILLING, EXCHANGE, NAMES, QUEUES, SHIPPING, handle, record_delivery
 
 app = Celery(broker=os.environ["APP_BROKER"])
 orders = Exchange(EXCHANGE, "topic")
@@ -27,8 +27,12 @@ app.conf.update(
     retry_kwargs={"countdown": 0, "queue": Queue(SHIPPING, no_declare=True)},
 )
 def process(order: int, customer: str) -> None:
-    delivery = process.request.delivery_info
-    record_route(sys.argv[1], delivery["exchange"], delivery["routing_key"])
+    request = process.request
+    route = {name: request.delivery_info[name] for name in ("exchange", "routing_key")}
+    properties = dict(request.properties)
+    headers = properties.pop("application_headers")
+    body = [request.args, request.kwargs, request.callbacks, request.errbacks, request.chain, request.chord]
+    record_delivery(sys.argv[1], order, **route, properties=properties, headers=headers, body=body)
     handle(sys.argv[1], order, customer)
 
 

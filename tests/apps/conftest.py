@@ -26,7 +26,7 @@ def start_app(broker: TestBroker, vhost: str, tmp_path: Path) -> Iterator[Callab
     environment = os.environ | {"APP_BROKER": url, "APP_DIRECTORY": str(tmp_path)}
     environment.pop("DJANGO_SETTINGS_MODULE", None)
     (tmp_path / "calls").touch()
-    (tmp_path / "routes").touch()
+    (tmp_path / "deliveries").touch()
 
     def start(program: str, *arguments: str) -> None:
         try:

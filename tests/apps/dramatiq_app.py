@@ -12,10 +12,19 @@ import threading
 import dramatiq
 from dramatiq.brokers.rabbitmq import RabbitmqBroker
 
-from tests.apps.handlers import NAMES, QUEUES, handle
+from tests.apps.handlers import NAMES, QUEUES, handle, record_delivery
+
+
+class DeliveryRecorder(dramatiq.Middleware):
+    """Dramatiq shows an application only the decoded body."""
+
+    def before_process_message(self, broker: dramatiq.Broker, message: dramatiq.MessageProxy) -> None:
+        record_delivery(*message.args[:2], body=message.asdict())
+
 
 if __name__ == "__main__":
     broker = RabbitmqBroker(url=os.environ["APP_BROKER"])
+    broker.add_middleware(DeliveryRecorder())
     dramatiq.set_broker(broker)
     # Dramatiq has no exchanges, so the publisher sends each order to both actors.
     for name, queue in QUEUES.items():

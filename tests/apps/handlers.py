@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from pathlib import Path
 
@@ -20,9 +21,9 @@ class Parcel(pydantic.BaseModel):
     weight: int
 
 
-def record_route(subscriber: str, exchange: str, routing_key: str) -> None:
-    with Path(os.environ["APP_DIRECTORY"], "routes").open("a") as routes:
-        routes.write(f"{subscriber},{exchange},{routing_key}\n")
+def record_delivery(subscriber: str, order: int, **parts: object) -> None:
+    with Path(os.environ["APP_DIRECTORY"], "deliveries").open("a") as deliveries:
+        deliveries.write(json.dumps({"subscriber": subscriber, "order": order, **parts}, default=repr) + "\n")
 
 
 def handle(subscriber: str, order: int, customer: str) -> None:

@@ -69,8 +69,21 @@ $events = new EventDispatcher();
 $events->addListener(Messenger\Event\WorkerMessageReceivedEvent::class, function ($event) {
     $stamp = $event->getEnvelope()->last(Messenger\Bridge\Amqp\Transport\AmqpReceivedStamp::class);
     $delivery = $stamp->getAmqpEnvelope();
-    $route = "{$stamp->getQueueName()},{$delivery->getExchangeName()},{$delivery->getRoutingKey()}\n";
-    file_put_contents(getenv('APP_DIRECTORY').'/routes', $route, FILE_APPEND);
+    $properties = [];
+    $names = 'content_type content_encoding delivery_mode priority correlation_id reply_to expiration message_id';
+    foreach (explode(' ', "$names timestamp type user_id app_id") as $name) {
+        $properties[$name] = $delivery->{'get'.str_replace('_', '', $name)}();
+    }
+    $line = json_encode([
+        'subscriber' => $stamp->getQueueName(),
+        'order' => $event->getEnvelope()->getMessage()->id,
+        'exchange' => (string) $delivery->getExchangeName(),
+        'routing_key' => $delivery->getRoutingKey(),
+        'properties' => $properties,
+        'headers' => $delivery->getHeaders(),
+        'body' => $delivery->getBody(),
+    ], JSON_THROW_ON_ERROR);
+    file_put_contents(getenv('APP_DIRECTORY').'/deliveries', "$line\n", FILE_APPEND);
 });
 $events->addSubscriber(new EventListener\AddErrorDetailsStampListener());
 $events->addSubscriber(new EventListener\SendFailedMessageForRetryListener(

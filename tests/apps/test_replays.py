@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
 from django.test import Client
@@ -19,6 +20,7 @@ from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.apps.catalog import APPS, App, expect_calls
+from tests.apps.deliveries import ABSENT, Delivery, fetch_preview, find_differences, is_previewed, read_deliveries
 from tests.brokers.polling.conftest import Poll, load_detail, read
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
@@ -33,6 +35,21 @@ __all__ = ["read"]
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
+def check_preview(preview: dict[str, Any], earlier: list[Delivery], previous: Delivery, replayed: Delivery) -> None:
+    """Each difference from the first delivery must be in this preview, unless the previous replay caused it."""
+    for key, (old, new) in find_differences(earlier[0], replayed).items():
+        if new == previous.get(key, ABSENT) or is_previewed(preview, key, old, new):
+            continue
+        if key[0] in {"exchange", "routing_key"} and new == earlier[-1][key]:
+            # The application's retries replaced the route, so the preview can show only the new one.
+            assert {way[key[0]] for way in preview["go"]} == {new}
+        elif key == ("property", "amqp_retryCount"):
+            # Spring computes this value from x-death.
+            assert is_previewed(preview, ("header", "x-death"), old, ABSENT)
+        else:
+            pytest.fail(f"The preview lacks {key}: {old!r} became {new!r}.")
+
+
 @dataclass
 class RunningApp:
     app: App
@@ -40,6 +57,8 @@ class RunningApp:
     shop: Shop
     directory: Path
     client: Client
+    # Each order's first delivery from the last replay.
+    replayed: dict[int, Delivery] = field(default_factory=dict)
 
     def read_lines(self, file: str, *prefixes: str) -> list[str]:
         return [line for line in (self.directory / file).read_text().splitlines() if line.startswith(prefixes)]
@@ -64,7 +83,26 @@ class RunningApp:
             target = Target("own_queue", keep_routing_key=True)
             replay(self.broker, self.shop.vhost, self.app.upstream_queue, target=target)
 
-    def replay_from_dialog(self) -> Job:
+    def read_deliveries(self) -> list[list[Delivery]]:
+        return [read_deliveries(self.directory, "shipping", order) for order in range(5)]
+
+    def compare_deliveries(self, before: list[list[Delivery]], preview: dict[str, Any]) -> None:
+        for order, (earlier, now) in enumerate(zip(before, self.read_deliveries(), strict=True)):
+            replayed = now[len(earlier)]
+            check_preview(preview, earlier, self.replayed.get(order, earlier[0]), replayed)
+            self.replayed[order] = replayed
+
+    def replay_and_compare(self, headline: str, *, handled: int = 0) -> None:
+        before = self.read_deliveries()
+        job, preview = self.replay_from_dialog()
+        wait_for_headline(job, headline)
+        self.wait_for_calls(failed_rounds=2, handled=handled)
+        self.compare_deliveries(before, preview)
+        if self.app.route:
+            assert {(one["exchange", ""], one["routing_key", ""]) for one in self.replayed.values()} == {self.app.route}
+
+    def replay_from_dialog(self) -> tuple[Job, dict[str, Any]]:
+        """Return the finished job and its preview."""
         app = self.app
         self.shop.wait(app.dead_letter_queue, 5)
         # Warren rescans by itself after messages fail again.
@@ -76,23 +114,20 @@ class RunningApp:
         if app.upstream_queue:
             assert {row.summary.source_queue for row in rows} <= {app.queue, ""}
         assert app.group_page_text in Dialog(self.client, rows[0].url).text
+        preview = fetch_preview(self.client, scan, app.queue if app.is_ambiguous else "")
         dialog = Dialog(self.client, url(scan, "replay"))
         if app.is_ambiguous:
             dialog = dialog.submit(to="queue", to_queue=app.queue)
         assert f"5 messages will be sent to queue {app.queue}" in dialog.text
         assert dialog.submit(do="start").status == 302
-        return run_job_inline(Job.objects.latest("pk"))
+        return run_job_inline(Job.objects.latest("pk")), preview
 
     def fix_and_replay(self) -> None:
         """Check that the fixed handler gets each message once, with its routing key, and that no other handler does."""
         app = self.app
         (self.directory / "FIXED").touch()
-        (self.directory / "routes").write_text("")
-        wait_for_headline(self.replay_from_dialog(), "5 sent, none failed again")
-        self.wait_for_calls(failed_rounds=2, handled=1)
+        self.replay_and_compare("5 sent, none failed again", handled=1)
         assert [self.shop.count(queue) for queue in (app.dead_letter_queue, app.queue, app.other_queue)] == [0, 0, 0]
-        if app.route:
-            assert self.read_lines("routes", "") == [",".join(("shipping", *app.route))] * 5
         if app.upstream_queue:
             assert len(self.read_lines("calls", "checkout handled")) == 5
 
@@ -122,15 +157,17 @@ def test_replay_reaches_only_the_failed_handler_with_all_its_retries(failed: Run
         failed.wait_for_calls(failed_rounds=1)
 
     # A replay before the fix loses nothing.
-    wait_for_headline(failed.replay_from_dialog(), "5 of 5 failed again")
-    failed.wait_for_calls(failed_rounds=2)
+    failed.replay_and_compare("5 of 5 failed again")
     failed.fix_and_replay()
 
 
 @pytest.mark.parametrize("name", ["spring-reject-fanout", "spring-republish", "stream", "watermill-topic"])
 def test_replay_with_the_api_defaults_drops_no_repeated_failure(failed: RunningApp, vhost: str) -> None:
-    replay(failed.broker, vhost, failed.app.dead_letter_queue, target=Target("own_queue"))
+    queue, before = failed.app.dead_letter_queue, failed.read_deliveries()
+    preview = fetch_preview(failed.client, scan_queue(failed.broker, vhost, queue), keep_routing_key=False)
+    replay(failed.broker, vhost, queue, target=Target("own_queue"))
     failed.wait_for_calls(failed_rounds=2)
+    failed.compare_deliveries(before, preview)
     failed.fix_and_replay()
 
 

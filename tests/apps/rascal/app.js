@@ -25,7 +25,10 @@ async function main() {
     subscription.on("message", (message, { order }, ackOrNack) => {
       const isBroken = name === "shipping" && !fs.existsSync(`${directory}/FIXED`);
       const fails = isBroken || message.fields.routingKey !== "order.created";
-      fs.appendFileSync(`${directory}/routes`, `${name},${message.fields.exchange},${message.fields.routingKey}\n`);
+      const { headers, ...properties } = message.properties;
+      const route = { exchange: message.fields.exchange, routing_key: message.fields.routingKey };
+      const delivery = { subscriber: name, order, ...route, properties, headers, body: message.content.toString() };
+      fs.appendFileSync(`${directory}/deliveries`, `${JSON.stringify(delivery)}\n`);
       fs.appendFileSync(`${directory}/calls`, `${name} ${fails ? "failed" : "handled"} ${order}\n`);
       if (fails) ackOrNack(new Error(order % 2 ? "db timeout" : "invalid sku"), recovery);
       else ackOrNack();

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -29,14 +30,24 @@ var (
 	}
 )
 
-// routeRecorder records each delivery's route, which Watermill hides from handlers.
-type routeRecorder struct {
+// deliveryRecorder records each delivery. Watermill shows the route and the properties only to a marshaler.
+type deliveryRecorder struct {
 	amqp.DefaultMarshaler
 	queue string
 }
 
-func (recorder routeRecorder) Unmarshal(delivery amqp091.Delivery) (*message.Message, error) {
-	appendLine("routes", recorder.queue+","+delivery.Exchange+","+delivery.RoutingKey)
+func (recorder deliveryRecorder) Unmarshal(delivery amqp091.Delivery) (*message.Message, error) {
+	properties := map[string]any{
+		"content_type": delivery.ContentType, "content_encoding": delivery.ContentEncoding,
+		"delivery_mode": delivery.DeliveryMode, "priority": delivery.Priority, "correlation_id": delivery.CorrelationId,
+		"reply_to": delivery.ReplyTo, "expiration": delivery.Expiration, "message_id": delivery.MessageId,
+		"timestamp": delivery.Timestamp, "type": delivery.Type, "user_id": delivery.UserId, "app_id": delivery.AppId,
+	}
+	appendLine("deliveries", string(must(json.Marshal(map[string]any{
+		"subscriber": recorder.queue, "order": must(strconv.Atoi(string(delivery.Body))),
+		"exchange": delivery.Exchange, "routing_key": delivery.RoutingKey,
+		"properties": properties, "headers": delivery.Headers, "body": string(delivery.Body),
+	}))))
 	return recorder.DefaultMarshaler.Unmarshal(delivery)
 }
 
@@ -54,7 +65,7 @@ func configure(queue string) amqp.Config {
 
 func declareSubscriber(queue, topic string) *amqp.Subscriber {
 	config := configure(queue)
-	config.Marshaler = routeRecorder{queue: queue}
+	config.Marshaler = deliveryRecorder{queue: queue}
 	subscriber := must(amqp.NewSubscriber(config, logger))
 	check(subscriber.SubscribeInitialize(topic))
 	return subscriber

@@ -1,8 +1,10 @@
 # Retries and dead-letter queues are enabled, and retry delays are shortened. Everything else is Spring's default.
 spring.rabbitmq.addresses: ${APP_BROKER}
+# Spring would otherwise listen on port 8080 of every interface.
+spring.main.web-application-type: none
 logging.exception-conversion-word: "%ex{1}"
 ---
-spring.config.activate.on-profile: reject | republish
+spring.config.activate.on-profile: reject | republish | subscribers
 spring.rabbitmq.listener.simple.retry:
   enabled: true
   initial-interval: 10ms

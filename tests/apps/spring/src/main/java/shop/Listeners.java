@@ -2,7 +2,6 @@ package shop;
 
 import org.springframework.amqp.core.BindingBuilder;
 import org.springframework.amqp.core.Declarables;
-import org.springframework.amqp.core.Message;
 import org.springframework.amqp.core.Queue;
 import org.springframework.amqp.core.QueueBuilder;
 import org.springframework.amqp.core.TopicExchange;
@@ -10,11 +9,13 @@ import org.springframework.amqp.rabbit.annotation.RabbitListener;
 import org.springframework.amqp.rabbit.core.RabbitTemplate;
 import org.springframework.amqp.rabbit.retry.MessageRecoverer;
 import org.springframework.amqp.rabbit.retry.RepublishMessageRecoverer;
+import org.springframework.amqp.support.AmqpHeaders;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.ApplicationRunner;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Profile;
+import org.springframework.messaging.Message;
 
 /** Spring AMQP listeners. In both profiles, the route of a failed message depends on its routing key. */
 @Configuration
@@ -50,12 +51,10 @@ class Listeners {
     }
 
     @RabbitListener(queues = {"shipping", "billing"})
-    void receive(String order, Message message) {
-        var received = message.getMessageProperties();
-        var queue = received.getConsumerQueue();
+    void receive(Message<String> order) {
+        var queue = order.getHeaders().get(AmqpHeaders.CONSUMER_QUEUE, String.class);
         var fails = queue.equals("shipping") && Shop.isMissing("FIXED");
-        Shop.handle(
-                queue, Integer.parseInt(order), received.getReceivedExchange(), received.getReceivedRoutingKey(), fails);
+        Shop.handle(queue, Integer.parseInt(order.getPayload()), order, fails);
     }
 
     /** By default, Spring Boot rejects a message after its last retry. */

@@ -2,7 +2,6 @@ package shop;
 
 import java.util.function.Consumer;
 import java.util.function.Function;
-import org.springframework.amqp.support.AmqpHeaders;
 import org.springframework.boot.ApplicationRunner;
 import org.springframework.cloud.stream.function.StreamBridge;
 import org.springframework.context.annotation.Bean;
@@ -24,19 +23,19 @@ class Pipeline {
     @Bean
     Function<Message<Cart>, Order> checkout() {
         return cart -> {
-            handle("checkout", cart.getPayload().id(), cart, Shop.isMissing("CHECKOUT_FIXED"));
+            Shop.handle("checkout", cart.getPayload().id(), cart, Shop.isMissing("CHECKOUT_FIXED"));
             return new Order(cart.getPayload().id());
         };
     }
 
     @Bean
     Consumer<Message<Order>> shipping() {
-        return order -> handle("shipping", order.getPayload().id(), order, Shop.isMissing("FIXED"));
+        return order -> Shop.handle("shipping", order.getPayload().id(), order, Shop.isMissing("FIXED"));
     }
 
     @Bean
     Consumer<Message<Order>> billing() {
-        return order -> handle("billing", order.getPayload().id(), order, false);
+        return order -> Shop.handle("billing", order.getPayload().id(), order, false);
     }
 
     @Bean
@@ -46,11 +45,5 @@ class Pipeline {
                 bridge.send("carts", new Cart(id));
             }
         };
-    }
-
-    private static void handle(String subscriber, int id, Message<?> message, boolean fails) {
-        var exchange = message.getHeaders().get(AmqpHeaders.RECEIVED_EXCHANGE, String.class);
-        var key = message.getHeaders().get(AmqpHeaders.RECEIVED_ROUTING_KEY, String.class);
-        Shop.handle(subscriber, id, exchange, key, fails);
     }
 }
