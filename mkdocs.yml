@@ -50,6 +50,7 @@ nav:
       - guides/messages/automatic-scans.md
       - guides/messages/watch-live.md
       - guides/messages/publishing.md
+      - guides/messages/amqp-1-0.md
       - guides/messages/decoding.md
       - guides/messages/masking.md
   - Manage:
