@@ -19,7 +19,7 @@ from brokers.registry.stored_details import load_queue_details
 LOST_FIELDS: Final = (
     "AMQP 1.0 messages lose subject, to, absolute-expiry-time, group-sequence, reply-to-group-id, the footer and "
     "application properties named x-…. Annotations, and a message-id or correlation-id that isn’t text, can change or "
-    "be lost. Timestamps lose their milliseconds."
+    "be lost. Timestamps lose their milliseconds, symbol and ulong values change type, and data sections are joined."
 )
 REMEDY: Final = "To keep these fields, move the messages with an AMQP 1.0 shovel."
 WARNING: Final = f"{LOST_FIELDS} Warren’s copies lack them too. {REMEDY}"

@@ -50,6 +50,7 @@ class RiskCode(StrEnum):
     RETRIES_UNKNOWN = "retries_unknown"
     FEDERATED = "federated"
     AMQP10 = "amqp10"
+    MQTT = "mqtt"
 
 
 @dataclass(frozen=True, slots=True)

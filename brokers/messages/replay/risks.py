@@ -36,6 +36,12 @@ _UNEXPECTED_SOURCE: Final = Risk(
     "The source queue’s failures don’t lead here now",
     "Warren follows the headers. Check that the target is where these messages failed.",
 )
+_MQTT: Final = Risk(
+    RiskCode.MQTT,
+    "Message fields can be lost",
+    "MQTT 5 messages lose the payload format indicator. User properties are sorted, and a repeated name keeps only its "
+    "first value.",
+)
 
 
 class RiskCheck:
@@ -85,6 +91,9 @@ class RiskCheck:
             # Stored messages have lost the fields already.
             detail = amqp10_use.LOST_FIELDS if self._spec.from_archive else amqp10_use.WARNING
             risks.append(Risk(RiskCode.AMQP10, "Message fields can be lost", detail))
+        uses_mqtt = any(name.startswith("mqtt-subscription-") for name in self._source_queues)
+        if self._spec.target.kind != "nowhere" and uses_mqtt:
+            risks.append(_MQTT)
         return tuple(dict.fromkeys(risks))
 
     def _uses_amqp10(self) -> bool:
