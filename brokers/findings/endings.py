@@ -16,6 +16,7 @@ from brokers.metrics.lag.exits import frames as polls
 from brokers.metrics.lag.exits.routes import get_exit_settings
 from brokers.metrics.lag.statistics_interval import Floats
 from brokers.metrics.series.codec import Snapshot
+from brokers.metrics.series.collected import COLLECTED_TOTAL
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL
@@ -98,7 +99,11 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
     def count_outflow(first: int, last: int) -> Floats:
         """Thousands of backlogs can recover together, so count in bulk."""
         period = (frames[first].at_ms - _SLACK_MS, frames[last].at_ms + _SLACK_MS)
-        return polls.count_outflow(polls.select_covering(counted, *period), slots)
+        # Without counters, only the archive shows what Warren has collected.
+        before, after = (polls.read_queues(frames[row], slots, COLLECTED_TOTAL) - depths[row] for row in (first, last))
+        collected = after - np.nan_to_num(before)
+        outflow: Floats = np.fmax(polls.count_outflow(polls.select_covering(counted, *period), slots), collected)
+        return outflow
 
     for end, queue in queues.items():
         own = get_exit_settings(KnownObject(queue.slot, queue.vhost, queue.name, bytes(queue.detail), 0, queue.gone_ms))

@@ -58,6 +58,7 @@ class Site:
         stored = append_snapshot(self.broker, objects, at_ms=start_ms, cadence_ms=600_000)
         self.tables = decode_snapshot(stored.payload).tables
         stored.delete()
+        self.broker.objects_seen.update(first_seen_ms=start_ms)
         self.directory = ObjectIndex(self.broker.pk)
         self.directory.refresh()
         slots = [self.directory.by_name[Kind.QUEUE][ObjectName("v", name)] for name in details]
