@@ -104,9 +104,17 @@ def test_forbidden_original_exchange_is_avoided(vhost, shop, register_with_permi
 def test_message_is_held_if_no_way_is_permitted(vhost, shop, register_with_permissions, configure, write):
     registered = register_with_permissions(configure, write)
     shop.channel.queue_bind("work", "orders", "#")
-    assert dry_run_replay(registered, Spec(vhost, "dead", target=KEEP)).stay[0].reason == WOULD_BE_DROPPED
+    assert (
+        dry_run_replay(registered, Spec(vhost, "dead", target=KEEP))
+        .stay[0]
+        .reason.startswith(f"{WOULD_BE_DROPPED} Give")
+    )
     shop.channel.queue_bind("dead", "dlx", "billing")
-    assert dry_run_replay(registered, Spec(vhost, "dead", target=KEEP)).stay[0].reason == CANNOT_KEEP_KEY
+    assert (
+        dry_run_replay(registered, Spec(vhost, "dead", target=KEEP))
+        .stay[0]
+        .reason.startswith(f"{CANNOT_KEEP_KEY} Give")
+    )
     assert replay(registered, vhost, target=KEEP).counts["held"] == 1
     assert (shop.count("dead"), list_replay_exchanges(shop)) == (1, [])
 

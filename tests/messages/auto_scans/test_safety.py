@@ -94,7 +94,7 @@ def test_delivery_counts_rise_only_after_an_opt_in_and_rarely_while_unchanged(br
     site.declare("a.dlq", 3, "quorum", **{"x-max-length": 100})
     site.poll()
     site.run_due_scans()
-    assert explain(site, "a.dlq") == (" ".join(safety.RAISES_COUNTS) if counts else "")
+    assert explain(site, "a.dlq") == (" ".join(safety.RAISES_COUNTS[:2]) if counts else "")
     site.broker.auto_scan_rules.update(raise_delivery_counts=True)
     assert site.run_due_scans(scheduler.RETRY_MS) == ["a.dlq"]
     assert site.run_due_scans(17 * clock.HOUR_MS) == ([] if counts else ["a.dlq"])

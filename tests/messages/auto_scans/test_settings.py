@@ -38,7 +38,7 @@ def test_the_page_adds_and_deletes_rules_and_explains_blocked_queues(shop):
     rule = AutoScanRule.objects.get(vhost="e*", queue="*")
     block_queue(shop)
     page = admin.get(PAGE).text
-    assert all(text in page for text in ("&lt;b&gt;.dlq", *safety.TOO_LARGE))
+    assert all(text in page for text in ("&lt;b&gt;.dlq", *safety.TOO_LARGE[:2]))
     admin.post(f"{DIALOGS}/{rule.pk}/delete")
     assert (shop.auto_scan_rules.count(), shop.auto_scan_queues.count()) == (0, 0)
     assert {"auto_scan_rule.add", "auto_scan_rule.delete"} <= set(AuditEntry.objects.values_list("action", flat=True))
@@ -52,6 +52,7 @@ def test_the_api_manages_rules_for_administrators_only(shop):
     assert api.get(RULES)["items"] == [rule]
     assert rule == {
         "id": rule["id"],
+        "warning": None,
         "broker_id": shop.pk,
         "vhost": "*",
         "queue": "*",
@@ -84,7 +85,7 @@ def test_the_status_line_shows_each_state(shop, rf):
     assert "are enabled" in render()
     row.delete()
     block_queue(shop)
-    assert " ".join(safety.TOO_LARGE) in render()
+    assert " ".join(safety.TOO_LARGE[:2]) in render()
     shop.paused = True
     assert "Resume polling" in render()
 

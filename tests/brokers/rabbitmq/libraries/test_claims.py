@@ -107,7 +107,6 @@ CONFLICTS = {
     "inherited x-death": (OWN, died(BILLING, LATER)),
     "inherited history": (OWN, {"x-warren-deaths": died(BILLING)["x-death"]}),
     "inherited record": (OWN, spring("entries", "entry")),
-    "another tool's header": (SHARED, {"x-original-queue": "print"}),
     "neither claim fits": (PARKED, died(BILLING) | spring("entries", "entry")),
     "inherited rejection, shared with a republisher": (SHARED, died(BILLING) | spring("invoices", "sms")),
     "inherited rejection, then overflow": (SHARED, died(BILLING, ("ledger", "maxlen", *LEDGER[2:]))),
@@ -119,6 +118,11 @@ CONFLICTS = {
 def test_conflict_holds_the_message_unless_the_user_names_a_target(place, headers):
     assert prepare(place, headers).held == prepare(place, headers, Target()).held == CONFLICT
     assert not prepare(place, headers, Target("queue", queue="print")).held
+
+
+def test_a_header_that_only_the_topology_contradicts_is_followed_with_a_warning():
+    outgoing = prepare(SHARED, {"x-original-queue": "print"})
+    assert (outgoing.held, outgoing.destination.queue, outgoing.source.is_unexpected) == ("", "print", True)
 
 
 @all_cases("record", [{"x-warren-queue": "billing"}, {"x-warren-deaths": died(BILLING)["x-death"]}])
