@@ -64,9 +64,13 @@ def publish_confirmed(
     return confirmed
 
 
-def expire_into_dead_letter_queue(broker: TestBroker, vhost: str, bodies: list[bytes]) -> None:
+def expire_into_dead_letter_queue(
+    broker: TestBroker, vhost: str, bodies: list[bytes], *, has_ids: bool = False
+) -> None:
     """Publish messages that expire in `work`, and wait until they are dead-lettered to `dead`."""
     expiring = b"\x11\x00\x02" + b"\x010"  # delivery mode 2, expiration "0"
+    if has_ids:
+        expiring = b"\x11\x80" + expiring[2:] + b"\x05order"
     with connect_with_retry(broker, vhost) as connection:
         channel = connection.channel()
         channel.bind_queue(WORK, b"amq.topic", b"order.*")

@@ -54,10 +54,11 @@ class Setup:
     keep_routing_key: bool
     undo: bool
     from_archive: bool
+    filtered: bool
 
     @property
     def to_move(self) -> int:
-        return 35 if self.latency else self.count
+        return 35 if self.latency else self.count // 2 if self.filtered else self.count
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -68,6 +69,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--keep-routing-key", action="store_true", help="publish through a replay exchange")
     parser.add_argument("--no-undo", action="store_true", help="keep no undo copies")
     parser.add_argument("--from-archive", action="store_true", help="archive the messages before the clock starts")
+    parser.add_argument("--filtered", action="store_true", help="replay every second message; the shovel moves all")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--latency", action="store_true", help="time the first message of a small replay")
     add_against_argument(parser)
@@ -86,6 +88,7 @@ def run(options: argparse.Namespace) -> None:
         options.keep_routing_key,
         not options.no_undo,
         options.from_archive,
+        options.filtered,
     )
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
         checkouts = list_importable_checkouts(options.against, folder)
@@ -143,6 +146,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
     def run_replay(vhost: str) -> None:
         nonlocal after_confirm_s
         params = {"vhost": vhost, "queue": "dead", "inbox": setup.from_archive, "keeps_undo": setup.undo}
+        params["select"] = {"text": "chosen"} if setup.filtered else {}
         spec = msgspec.structs.replace(msgspec.convert(params, Spec), target=target, first=setup.to_move)
         job = start_replay(row, spec, "")
         lease = worker._acquire_job_lease(job.pk)  # noqa: SLF001 - a worker of its own would be another process to measure
@@ -189,7 +193,7 @@ def _time_shovel(broker: TestBroker, setup: Setup) -> float:
 
         with connect_with_retry(broker, vhost) as connection:
             channel = connection.channel()
-            while channel.fetch_queue_counts(b"back")[0] < setup.to_move:
+            while channel.fetch_queue_counts(b"back")[0] < (setup.count if setup.filtered else setup.to_move):
                 time.sleep(0.02)
 
     return _time_on_filled_queue(broker, setup, run_shovel)[0]
@@ -210,7 +214,11 @@ def _time_on_filled_queue(
             if setup.target_dead_letters:
                 arguments.append((b"x-dead-letter-exchange", Field("S", b"amq.fanout")))
             connection.channel().declare_queue(b"back", tuple(arguments))
-        made.expire_into_dead_letter_queue(broker, vhost, made.generate_bodies(setup.count, _SIZE, copies=0))
+        bodies = made.generate_bodies(setup.count, _SIZE, copies=0)
+        if setup.filtered:
+            bodies[::2] = [b"chosen" + body for body in bodies[::2]]
+        # Up to 1.2, a filtered replay is fastest if its messages have IDs.
+        made.expire_into_dead_letter_queue(broker, vhost, bodies, has_ids=setup.filtered)
         if prepare:
             prepare(vhost)
         if setup.latency:
