@@ -17,12 +17,12 @@ from brokers.registry.models import BrokerObject
 from brokers.registry.stored_details import load_queue_details
 
 LOST_FIELDS: Final = (
-    "AMQP 1.0 messages lose subject, to, absolute-expiry-time, group-sequence, reply-to-group-id, the footer and "
-    "application properties named x-…. Annotations, and a message-id or correlation-id that isn’t text, can change or "
-    "be lost. Timestamps lose their milliseconds, symbol and ulong values change type, and data sections are joined."
+    "AMQP 1.0 messages lose `subject`, `to`, `absolute-expiry-time`, `group-sequence`, `reply-to-group-id`, the footer "
+    "and `x-…` application properties. Other values can change: annotations, a `message-id` or `correlation-id` that "
+    "isn’t text, timestamps, `symbol` and `ulong` values, and multiple data sections."
 )
 REMEDY: Final = "To keep these fields, move the messages with an AMQP 1.0 shovel."
-WARNING: Final = f"{LOST_FIELDS} Warren’s copies lack them too. {REMEDY}"
+WARNING: Final = f"{LOST_FIELDS} Undo can’t restore any of this. {REMEDY}"
 _RECENT_MS: Final = 7 * clock.DAY_MS
 
 

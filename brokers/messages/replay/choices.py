@@ -25,3 +25,8 @@ def save_choice(broker_id: int, vhost: str, queue: str, subject: str, value: str
     ReplayChoice.objects.update_or_create(
         {"value": value}, broker_id=broker_id, vhost=vhost, queue=queue, subject=subject
     )
+
+
+def is_chosen_for_a_listener(broker_id: int, vhost: str, queue: str, target: str) -> bool:
+    rows = ReplayChoice.objects.filter(broker=broker_id, vhost=vhost, queue=queue, value=target)
+    return rows.exclude(subject=RETRIES).exists()

@@ -40,7 +40,7 @@ class Duplicates:
     count: int
 
 
-DAMAGED = "The stored message is damaged. Restore a backup to recover it."
+DAMAGED = "The stored data is damaged. Restore a backup to recover it."
 
 
 class RiskCode(StrEnum):

@@ -17,8 +17,9 @@ _POSSIBLE_LOSS = (
 )
 _RISKS: dict[str, str] = {
     RiskCode.RETRIES_REFUSED: (
-        "A consumer’s user may not write to Warren’s replay exchange. If it published retries there, RabbitMQ refused "
-        "them, which Warren can’t see. Check the application’s log."
+        "A consumer’s user lacks the write permission on Warren’s replay exchange. If it published retries there, "
+        "RabbitMQ refused them, which Warren can’t see. If the application’s log shows ACCESS_REFUSED, add the "
+        "permission and use Replay again."
     ),
     RiskCode.RETRIES_UNKNOWN: "Whether the consumers may publish retries to Warren’s replay exchange is unknown.",
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",

@@ -120,7 +120,7 @@ class RiskCheck:
         if access.refused:
             detail = self._describe_refusal(access.refused, exchange)
             yield Risk(RiskCode.RETRIES_REFUSED, f"Retries from {queue} can be lost", detail, queue, answer)
-        elif not access.is_complete:
+        elif not access.is_complete and (users or not self._spec.fills_idle_target):
             detail = f"A consumer that retries through the received exchange needs the write permission on {exchange}."
             title = f"The permissions of {queue}’s consumers are unknown"
             yield Risk(RiskCode.RETRIES_UNKNOWN, title, detail, queue, answer)
@@ -132,7 +132,7 @@ class RiskCheck:
         undo = f"Undo keeps the originals for {KEPT_DAYS} days."
         return (
             f"User {', '.join(users)} may write to the original exchange, but not to {exchange}. RabbitMQ refuses a "
-            f"retry that is published there. Add |^{re.escape(exchange)}$ to the user’s write permission. "
+            f"retry that is published there. First add `|^{re.escape(exchange)}$` to the user’s write permission. "
             f"{undo if self._spec.keeps_undo else 'Undo will not keep the originals.'}"
         )
 

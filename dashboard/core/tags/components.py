@@ -19,7 +19,7 @@ from django.template.defaulttags import querystring
 from django.template.library import SimpleBlockNode
 from django.template.loader import render_to_string
 from django.utils import timezone
-from django.utils.html import conditional_escape, escape, format_html, strip_tags
+from django.utils.html import conditional_escape, escape, format_html, format_html_join, strip_tags
 from django.utils.safestring import SafeString
 
 from brokers.core.text import formats
@@ -43,6 +43,15 @@ _DIALOGS = {
 def escape_bidi(text: str) -> str:
     """Escape Unicode bidirectional control characters, so that they are visible and can't reorder the text."""
     return formats.escape_bidi_controls(text)
+
+
+@register.filter
+def code_spans(text: str) -> SafeString:
+    """Escape the text, and show the parts between backticks as code."""
+    parts = enumerate(formats.escape_bidi_controls(text).split("`"))
+    return format_html_join(
+        "", "{}", ((format_html("<code>{}</code>", part) if at % 2 else part,) for at, part in parts)
+    )
 
 
 @register.simple_tag

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
@@ -81,7 +82,8 @@ def _keep_intact_backup(path: Path, damage: dict[int, int]) -> tuple[Path, ...]:
     """Rename the previous backup unless it has the same damage. Return all backups that were kept in this way."""
     prefix = f"{path.name}.intact-"
     if path.exists() and not _has_damage(path, damage):
-        path.rename(path.with_name(f"{prefix}{path.stat().st_mtime_ns // 1_000_000}"))
+        written = datetime.fromtimestamp(path.stat().st_mtime, UTC)
+        path.rename(path.with_name(f"{prefix}{written:%Y%m%d-%H%M%S}"))
     return tuple(sorted(path.parent.glob(f"{glob.escape(prefix)}*")))
 
 

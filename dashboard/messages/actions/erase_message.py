@@ -22,7 +22,7 @@ from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
 _NOTES = (
-    "This covers every attempt of the message in this vhost, and its text in scans. Other messages keep their copies.",
+    "These are all copies of one message, from each of its attempts in this vhost. Its text in scans is erased too.",
     "Queues and backups are not affected. Replay ledgers keep the message ID and routing key.",
 )
 
@@ -78,8 +78,8 @@ class MessageErasure:
             DestructiveAction.DELETE_ARCHIVED,
             (self.broker,),
             {"vhost": self.vhost, "erase_message": self.digest},
-            "Erase this message",
-            tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in sorted(_count_copies(copies))),
+            "Erase all copies",
+            tuple(Loss(self.broker.name, self.vhost, *row, kind="copies") for row in _count_copies(copies)),
             notes=_NOTES,
             undo="You cannot undo this.",
             always=True,
@@ -88,9 +88,9 @@ class MessageErasure:
 
 
 def _count_copies(copies: MessageCopies) -> Iterator[tuple[str, int]]:
-    for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")):
+    for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
         yield f"{Place(place).label} from {queue}", count
-    for job, slots in copies.undo_copies.items():
+    for job, slots in sorted(copies.undo_copies.items(), key=lambda item: item[0].pk):
         yield f"Undo copy of job {job.pk}", len(slots)
     for job_id in copies.edits.values_list("job", flat=True):
         yield f"Edited message of job {job_id}", 1

@@ -161,7 +161,8 @@ def _add_damaged(report: DryRun, request: ReplayRequest, count: int) -> DryRun:
         count = min(count, request.first - report.chosen)
     if count <= 0:
         return report
-    return replace(report, examined=report.examined + count, stay=(*report.stay, HeldBackCount(DAMAGED, count)))
+    stay = (*report.stay, HeldBackCount(DAMAGED, count))
+    return replace(report, examined=report.examined + count, chosen=report.chosen + count, stay=stay)
 
 
 def start_audited_replay(

@@ -107,6 +107,8 @@ class QueueCoverage:
     def reason(self) -> str:
         if self.is_archive and self.is_filling:
             return "Being indexed"
+        if self.is_archive and self.gap is Gap.PARTIAL:
+            return "Damaged, or encrypted with a missing key"
         if self.gap in {Gap.NOT_SCANNED, Gap.NEWER} and self.transfer.error:
             return "Collecting has stopped"
         if self.gap is Gap.NOT_SCANNED and self.remedy is not Remedy.SCAN:

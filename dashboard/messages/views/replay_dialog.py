@@ -19,6 +19,7 @@ from brokers.core.text.queue_links import build_dead_letters_url, build_queue_ur
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
+from brokers.messages.replay.choices import is_chosen_for_a_listener
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
 from brokers.registry.stored_details import load_queue_details
@@ -211,6 +212,14 @@ class _ReplayDialog:
             self.lacks_answer = self._step == "start" and self.form.has_open_questions
             self.preview = self._build_preview(replay)
         return None
+
+    @property
+    def targets_other_listener(self) -> bool:
+        queue = self.form.data.get("to_queue") if self.preview and self.form.target_kind == "queue" else ""
+        if not queue or queue == self.listener_queue or self.source.found is None:
+            return False
+        is_chosen = is_chosen_for_a_listener(self._broker.pk, self.vhost, self.queue, queue)
+        return is_chosen and bool(self.source.found.find_only_listener())
 
     def _is_move(self, replay: ReplayRequest) -> bool:
         """Dead letters for a stopped application still need the protection, because its fix may be wrong."""

@@ -235,7 +235,8 @@ def _render_messages_tab(
         "replay_off": replay_off,
     }
     if problem and request.POST.get("do") == "take":
-        context["amqp10_warning"] = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
+        loss = describe_amqp10_loss(broker.pk, queue.vhost, queue.name)
+        context["amqp10_warning"] = loss and f"When archived, {loss}"
     context.update(build_header_context(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "messages/queue.html", context, status=status)

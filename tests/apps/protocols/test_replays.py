@@ -29,7 +29,7 @@ TERMS = {
     ("property", "PayloadFormatIndicator"): "payload format indicator",
     ("property", "UserProperty"): "user properties",
     ("header", "tag"): "user properties",
-    ("property", "to"): "to,",
+    ("property", "to"): "`to`",
     ("property", "creation-time"): "timestamps",
     ("header", "timestamp"): "timestamps",
     ("header", "x-region"): "application properties",

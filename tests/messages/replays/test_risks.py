@@ -85,7 +85,7 @@ def test_preview_names_the_permission_that_a_retry_needs(watched_broker, vhost, 
             retry()
         assert open_replay_dialog(admin, watched_broker, vhost).fields[f"retries.{b'work'.hex()}"] == "yes"
 
-        write = "^orders$" + re.search(r"Add (\S+) to the user", dialog.text)[1]
+        write = "^orders$" + re.search(r"add (\S+) to the user", dialog.text)[1]
         permissions = {"configure": "", "write": write, "read": "work"}
         shop.broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", permissions)
         retry()
@@ -120,6 +120,7 @@ def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop,
     Dialog(admin, index).submit(to="queue", to_queue="work", first="1").submit(do="start")
     run_job()
     assert [Dialog(admin, one).fields["to_queue"] for one in (index, sync)] == ["work", ""]
+    assert "Another listener’s" in Dialog(admin, sync).submit(to="queue", to_queue="work").text
 
     raw = read_messages(scan, [3])[0].raw
     former = MessageSelection(groups=(compute_group(raw.properties, raw.body).key,))
@@ -154,14 +155,14 @@ def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, 
     scan_queue(watched_broker, vhost)
 
     dialog = open_replay_dialog(admin, watched_broker, vhost, first="1")
-    assert "lose subject" in dialog.submit(do="start").text
+    assert "reply-to-group-id" in dialog.submit(do="start").text
     assert not Job.objects.filter(state__in=LIVE).exists()
     dialog.submit(do="start", accept_amqp10="on")
-    assert "lose subject" in open_job(admin, run_job()).text
+    assert "reply-to-group-id" in open_job(admin, run_job()).text
     body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "dry_run": True}
-    assert "lose subject" in api.call("POST", "/replays", body).text
+    assert "reply-to-group-id" in api.call("POST", "/replays", body).text
     path = f"/brokers/{watched_broker.pk}/queues/{vhost}/dead/messages/take"
-    assert "lose subject" in api.call("POST", path, {"count": 1}).text
+    assert "reply-to-group-id" in api.call("POST", path, {"count": 1}).text
 
     confirm_collecting(watched_broker, vhost, "dead")
     detector = get_detectors()["stored_messages"]

@@ -52,7 +52,10 @@ def reject_first(shop, count):
 def test_replay_skips_and_counts_a_damaged_segment(watched_broker, vhost, shop, api, admin):
     body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "inbox": True}
     assert "is damaged" in api.call("POST", "/replays", body | {"dry_run": True}).text
-    job = replay(watched_broker, vhost, from_archive=True)
+    dialog = open_replay_dialog(admin, watched_broker, vhost, archived="1")
+    assert dialog.button == "Replay 2 messages"
+    dialog.submit(do="start")
+    job = run_job()
     assert shop.bodies("work") == [b"first", b"last"]
     result = api.call("GET", f"/replays/{job.pk}").json()
     assert (result["outcome"], result["counts"]["damaged"], result["counts"]["held"]) == ("incomplete", 2, 2)
@@ -92,7 +95,7 @@ def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost,
     dialog.press("Put back")
     assert run_job().state == "done"
     assert sorted(message.body for _, message in iter_undo_copies(job.pk)) == [b"a", b"twin"]
-    assert "Skip the 2 that already came back" in dialog.text
+    assert "Skip the 2 of 4 that already came back" in dialog.text
     assert "every message has already come back" in dialog.press("Put back").text
     replay(watched_broker, vhost, from_archive=from_archive)
     assert sorted(shop.bodies("work")) == bodies
@@ -118,7 +121,7 @@ def test_erasing_a_result_covers_every_attempt(watched_broker, vhost, shop, api,
     search = Page.open(admin, "/dead-letters/search", q="customer-77")
     if is_deleted:
         api.call("POST", f"/brokers/{watched_broker.pk}/inbox/discard", {"vhost": vhost, "queue": "dead", "ids": None})
-    assert "Erased 3 copies" in search.follow("Erase…").press("Erase this message").text
+    assert "Erased 3 copies" in search.follow("Erase…").press("Erase all copies").text
     assert not api.call("GET", "/messages/search?q=customer-77").json()["items"]
     assert ArchivedMessage.objects.exclude(segment=None).count() == (not is_deleted)
     for job in Job.objects.filter(params__keeps_undo=True):
