@@ -164,7 +164,9 @@ def test_verdict_matches_what_stops_with_each_node(cluster, warren):
     cluster.ctl("eval", "rabbit_maintenance:drain().", number=2)
     assert [warren("restart_check", "prod", node.node)[0] for node in cluster.nodes] == [1, 0, 1]
     cluster.kill(2)
-    wait_until(lambda: list_node_problems() == [("notice", "Node in maintenance")], 60, "planned maintenance")
+    # The management API of 3.10 doesn't report maintenance mode.
+    problem = ("notice", "Node in maintenance") if broker.release >= (3, 12) else ("warning", "Node down")
+    wait_until(lambda: list_node_problems() == [problem], 60, f"the node has {problem}")
     wait_until(lambda: list_working_queues(first, names) == names, 60, "the queues fail over")
     assert "no quorum" in warren("restart_check", "prod", third.node)[1]
     cluster.restart(2)
