@@ -99,6 +99,8 @@ def _list_errors(workload: Workload, received: list[dict[str, Any]], observer: O
         ends = [one["title"] for one in own if one["status"] == "resolved"]
         if len(ends) != 1:
             yield f"resolved {len(ends)} times"
+        elif own[-1]["status"] == "firing" and own[-1]["rule"] in {one["rule"] for one in own[:-1]}:
+            yield "notified again after its end"
     for one in received:
         for pattern in workload.forbidden:
             if match := re.search(pattern, one["text"], re.IGNORECASE):

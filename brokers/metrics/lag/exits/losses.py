@@ -38,6 +38,8 @@ class Loss:
     totals: Floats
     # The IDs of the queues that may have lost them, most likely first, if the queue is unknown.
     candidates: tuple[int, ...] = ()
+    # How many of the messages can be a sampling error.
+    margin: float = 0
 
 
 @dataclass(slots=True)
@@ -155,7 +157,8 @@ def _add_losses(
             losses.unexplained[counter] = Loss(reason, ledger.times_s, rest, tuple(candidates.tolist()))
     for column in np.flatnonzero(named & ~is_temporary).tolist():
         if ledger.settings[column].drops(reason):
-            losses.by_queue[int(ledger.slots[column]), reason] = Loss(reason, ledger.times_s, totals[:, column])
+            loss = Loss(reason, ledger.times_s, totals[:, column], margin=found.error[column] + found.noise[column])
+            losses.by_queue[int(ledger.slots[column]), reason] = loss
 
 
 def _match_count(found: Shortfalls, possible: Flags, count: float) -> Flags:

@@ -58,6 +58,9 @@ class Episode(msgspec.Struct, omit_defaults=True):
         times_ms = np.rint(loss.times_s * 1000).astype(np.int64)
         steps = np.diff(loss.totals, prepend=loss.totals[0])
         rows = np.flatnonzero((steps > 0) & (times_ms > max(self.last_ms, after_ms))).tolist()
+        # A loss that has ended is no evidence for a new one.
+        if not self.is_open and steps[times_ms <= self.last_ms].any() and steps[rows].sum() <= loss.margin:
+            return
         for row in rows:
             self._add(int(times_ms[row - 1]), int(times_ms[row]), float(steps[row]))
         if rows:
