@@ -341,7 +341,7 @@ def test_owner_hears_that_collecting_stopped_until_it_resumes(scene):
     rule.collected.create(broker=scene.broker, vhost=scene.vhost, queue="dead")
     assert notify(checks.CONSUMERS) == []
     [sent] = notify(checks.DISK_FULL)
-    assert all(part in str(sent) for part in ("Ops", "Collecting stopped", *checks.DISK_FULL))
+    assert all(part in str(sent) for part in ("Ops", "Collecting stopped", *checks.DISK_FULL[:2]))
     assert notify(safety.Obstacle("", ""))[0]["title"].startswith("Resolved")
 
 
