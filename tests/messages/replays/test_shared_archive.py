@@ -14,15 +14,13 @@ from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scans.store import get_scan_id
 from tests.messages.replays.dialogs import open_replay_dialog
-from tests.messages.replays.test_undo import admin, api, discard, open_job
+from tests.messages.replays.test_undo import discard, open_job
 from tests.support.builders import make_broker
 from tests.support.messages.dead_letters import run_job_inline
 from tests.support.messages.scans import index_archives
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
-
-__all__ = ["admin", "api"]
 
 
 def start(broker, vhost, text="", **options):
