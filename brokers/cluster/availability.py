@@ -42,12 +42,6 @@ def find_stopping_queues(
     return [queue for queue in queues if node in queue.replicas.members and stops(queue.replicas)]
 
 
-def needs_any_of(detail: bytes, nodes: Collection[str]) -> bool:
-    """Return whether a stored queue stops without these nodes, even if all its other replicas are online."""
-    replicas = _decode_replicas(detail)
-    return bool(replicas.members) and len(replicas.members.difference(nodes)) < replicas.needed
-
-
 def has_majority(running: int, nodes: int) -> bool:
     return 2 * running > nodes
 
@@ -63,15 +57,20 @@ def read_replicas(queue: Queue | QueueDetail) -> Replicas:
     return Replicas(queue.type or "", home.union(queue.mirrors or ()), home.union(queue.synchronized_mirrors or ()), 1)
 
 
-def locate_lasting_queues(queues: Iterable[KnownObject]) -> list[HostedQueue]:
-    """Return the replicas as of the last definitions refresh. Clients declare their temporary queues again."""
+def locate_lasting_queues(queues: Iterable[KnownObject], assume_online: Collection[str]) -> list[HostedQueue]:
+    """Return the replicas as of the last definitions refresh, which can be older than a node's return.
+
+    Clients declare their temporary queues again.
+    """
     lasting = (queue for queue in queues if not is_known_as_temporary(queue))
-    return [HostedQueue(queue.vhost, queue.name, _decode_replicas(queue.detail)) for queue in lasting]
+    online = frozenset(assume_online)
+    return [HostedQueue(queue.vhost, queue.name, _decode_replicas(queue.detail, online)) for queue in lasting]
 
 
 @lru_cache(maxsize=20_000)
-def _decode_replicas(detail: bytes) -> Replicas:
+def _decode_replicas(detail: bytes, assume_online: frozenset[str]) -> Replicas:
     try:
-        return read_replicas(msgspec.json.decode(detail, type=QueueDetail))
+        replicas = read_replicas(msgspec.json.decode(detail, type=QueueDetail))
     except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
         return read_replicas(QueueDetail())
+    return replicas._replace(online=replicas.online | (replicas.members & assume_online))

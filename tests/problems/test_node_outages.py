@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import BrokerEvent
 from brokers.registry.details import NodeDetail, QueueDetail
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import SnapshotObject, snapshot_queue
@@ -63,6 +64,19 @@ def test_drained_node_is_planned_for_15_minutes(cluster, down, title):
     assert cluster.notify(4) == [f"Warning: {title}"]
     cluster.down = "a"
     assert not [one for one in cluster.notify(3) if one.startswith("Resolved")]
+
+
+def test_outdated_replicas_do_not_turn_a_rolling_restart_into_an_outage(cluster):
+    cluster.down = "b"
+    cluster.poll(10)
+    # On a large broker, the queues are listed again only minutes after the node's return.
+    cluster.down = ""
+    cluster.stopped_replicas = "b"
+    BrokerEvent.objects.create(broker=cluster.broker, kind="node_up", node="b", at_ms=cluster.clock.now_ms)
+    cluster.poll(10)
+    cluster.down = "a"
+    cluster.drained_ms = cluster.clock.now_ms
+    assert cluster.notify(3) == []
 
 
 def test_drain_does_not_excuse_a_queue_that_is_down(cluster):

@@ -8,9 +8,10 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 import numpy as np
 
+from brokers.core.clock import MINUTE_MS
 from brokers.findings.finding import Finding
 from brokers.findings.health.analysis import HealthAnalysis, analyze_snapshot
-from brokers.findings.health.nodes import NodeHealth
+from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
 from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup
 from brokers.findings.health.steps import Step
@@ -19,6 +20,7 @@ from brokers.jobs.periodic.parts import has_part_failed
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
+from brokers.polling.snapshot.events import EventKind
 from brokers.problems.detection.detector import Context, MissingInputError, Result
 
 # A rate says nothing about a longer gap in the polls.
@@ -41,6 +43,14 @@ def require_poll_part(context: Context, part: str) -> None:
 
 def list_running_nodes(context: Context) -> list[NodeHealth]:
     return [node for node in require_analysis(context, Step.NODE_SUMMARY).nodes if node.running != 0]
+
+
+def list_returned_nodes(context: Context) -> set[str]:
+    """Return the nodes that came back so recently that the stored replicas can still list them as offline."""
+    kinds = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
+    since_ms = context.now_ms - MAINTENANCE_MINUTES * MINUTE_MS
+    events = BrokerEvent.objects.filter(broker=context.broker, kind__in=kinds, at_ms__gte=since_ms)
+    return set(events.values_list("node", flat=True))
 
 
 def find_event_start(context: Context, code: Code, node: str = "") -> int | None:

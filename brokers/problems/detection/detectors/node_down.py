@@ -18,10 +18,7 @@ from brokers.findings.health.steps import Step
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
 from brokers.polling.snapshot.events import EventKind
-from brokers.problems.detection.analyzed import (
-    find_event_start,
-    require_analysis,
-)
+from brokers.problems.detection.analyzed import find_event_start, list_returned_nodes, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
 
 _DOWN = Finding(
@@ -86,7 +83,7 @@ def _detect(context: Context) -> Result:
     state = context.load_state(_State)
     if cut_off := _find_cut_off_nodes(context, state, analysis.nodes):
         return Result([replace(_CUT_OFF, name=name) for name in sorted(cut_off)], state=state)
-    queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects)
+    queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects, list_returned_nodes(context))
     drained = {node.name for node in analysis.nodes if node.drained_ms is not None}
     findings = []
     for name, node in down.items():

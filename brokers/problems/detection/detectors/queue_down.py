@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from brokers.cluster.availability import needs_any_of
+from brokers.cluster.availability import find_stopping_queues, locate_lasting_queues
 from brokers.core.severity import Severity
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import OUTAGE_DELAY_MS, Finding
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.analyzed import (
-    build_queue_findings,
-    require_analysis,
-)
+from brokers.problems.detection.analyzed import build_queue_findings, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
-from brokers.registry.temporary_queues import is_known_as_temporary
 
 _DOWN = Finding(
     code=Code.QUEUE_DOWN,
@@ -32,11 +28,17 @@ def _detect(context: Context) -> Result:
     slots = require_analysis(context, Step.QUEUE_DOWN).list_queues(Step.QUEUE_DOWN)
     if (slots or context.previous) and (cut_off := _list_cut_off_nodes(context)):
         # Either side of a partition may have listed the queues, so their states can't be trusted.
-        queues = context.snapshot.table(Kind.QUEUE).objects
-        stopped = (one for one in queues if needs_any_of(one.detail, cut_off) and not is_known_as_temporary(one))
         still_down = set(slots).intersection(one.slot for one in context.previous)
-        slots = sorted(still_down.union(one.slot for one in stopped if one.gone_ms is None))
+        slots = sorted(still_down | _list_stopped_queues(context, cut_off))
     return Result(list(build_queue_findings(context.snapshot, slots, _DOWN).values()))
+
+
+def _list_stopped_queues(context: Context, cut_off: set[str]) -> set[int]:
+    queues = {(one.vhost, one.name): one for one in context.snapshot.table(Kind.QUEUE).objects if one.gone_ms is None}
+    nodes = [node.name for node in context.snapshot.table(Kind.NODE).objects]
+    hosted = locate_lasting_queues(queues.values(), assume_online=nodes)
+    stopped = (one for node in cut_off for one in find_stopping_queues(hosted, node, down=cut_off))
+    return {queues[one.vhost, one.name].slot for one in stopped}
 
 
 def _list_cut_off_nodes(context: Context) -> set[str]:

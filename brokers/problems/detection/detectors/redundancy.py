@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from brokers.cluster.availability import HostedQueue, find_stopping_queues, locate_lasting_queues
-from brokers.core.clock import MINUTE_MS
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
-from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
+from brokers.findings.health.nodes import MAINTENANCE_MINUTES
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.failures import format_names
 from brokers.metrics.series.metrics import Kind
-from brokers.polling.models import BrokerEvent
-from brokers.polling.snapshot.events import EventKind
-from brokers.problems.detection.analyzed import require_analysis
+from brokers.problems.detection.analyzed import list_returned_nodes, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
 
 _EVERY_MS = 30_000
@@ -26,32 +23,16 @@ def _detect(context: Context) -> Result:
     if len(nodes) < 2:
         return Result()
     names = {node.name for node in nodes}
-    excused = _list_restarting_nodes(context, nodes)
-    queues = [
-        _assume_online(queue, excused)
-        for queue in locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects)
-        if queue.replicas.type in {"quorum", "stream"}
-    ]
+    # A stopped node has its own problem.
+    away = {node.name for node in nodes if node.running == 0 or node.drained_ms is not None}
+    lasting = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects, away | list_returned_nodes(context))
+    queues = [queue for queue in lasting if queue.replicas.type in {"quorum", "stream"}]
     # Stopping a drained node doesn't restore its replicas.
     was_overdue = any(not finding.may_be_intended for finding in context.previous)
     drained = [node for node in nodes if node.drained_ms is not None and (node.running != 0 or was_overdue)]
     overdue = [node.name for node in drained if not node.is_in_planned_maintenance(context.now_ms)]
     at_risk = {queue for name in names for queue in find_stopping_queues(queues, name, drained=overdue)}
     return Result([_build_finding(at_risk, overdue)] if at_risk else [], every_ms=_EVERY_MS)
-
-
-def _list_restarting_nodes(context: Context, nodes: Sequence[NodeHealth]) -> set[str]:
-    """A stopped node has its own problem, and the stored replicas of a node that is back can be outdated."""
-    kinds = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
-    since_ms = context.now_ms - MAINTENANCE_MINUTES * MINUTE_MS
-    started = BrokerEvent.objects.filter(broker=context.broker, kind__in=kinds, at_ms__gte=since_ms)
-    away = {node.name for node in nodes if node.running == 0 or node.drained_ms is not None}
-    return away.union(started.values_list("node", flat=True))
-
-
-def _assume_online(queue: HostedQueue, nodes: set[str]) -> HostedQueue:
-    replicas = queue.replicas
-    return queue._replace(replicas=replicas._replace(online=replicas.online | (replicas.members & nodes)))
 
 
 def _build_finding(queues: set[HostedQueue], drained: Sequence[str]) -> Finding:
