@@ -13,8 +13,11 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, parse_deaths
+from brokers.rabbitmq.libraries.failures import hash_body_id, unwrap_message
 
 DIGEST_SIZE = 16
+# A scan keeps only the start of a large body.
+_COMPARED_BYTES = 1 << 20
 # Headers that a queue changes each time it delivers a message.
 COUNT_HEADERS = frozenset({b"x-delivery-count", b"x-acquired-count"})
 
@@ -30,6 +33,12 @@ def compute_digest(exchange: bytes, routing_key: bytes, properties: bytes, body:
 def hash_message(message: Delivery | RawMessage) -> bytes:
     """Return a digest of the message that stays the same across redeliveries."""
     return compute_digest(message.exchange, message.routing_key, message.properties, message.body)
+
+
+def hash_original_body(properties: bytes, body: bytes) -> bytes:
+    """Return a digest that all attempts of a message share, whatever its library added when it failed."""
+    original = unwrap_message(properties, body).body
+    return hash_body_id(original) or blake2b(original[:_COMPARED_BYTES], digest_size=DIGEST_SIZE).digest()
 
 
 def has_message_id(message: Delivery) -> bool:

@@ -15,6 +15,7 @@ from brokers.rabbitmq.amqp.fields import Field, encode_table, encode_value
 from brokers.rabbitmq.amqp.properties import Properties, decode_headers, decode_properties, replace_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import parse_deaths
+from brokers.rabbitmq.libraries import read_message
 
 Part = Literal["exchange", "routing_key", "property", "header", "body"]
 Action = Literal["added", "removed", "changed"]
@@ -110,9 +111,11 @@ def _prepend_headers(sent: RawMessage, stored: RawMessage) -> RawMessage:
 
 def _read_original_expiration(message: RawMessage) -> _Parts:
     """RabbitMQ moves the expiration into `x-death` when it dead-letters a message."""
-    for death in parse_deaths(decode_headers(message.properties)):
-        if death.expiration and death.expiration.isdecimal():
-            return {("property", "expiration"): Field("S", death.expiration.encode())}
+    read = read_message(message.properties, message.body)
+    saved = [library.read_expiration(read) for library in read.libraries if library.read_expiration]
+    for expiration in (*saved, *(death.expiration for death in parse_deaths(decode_headers(message.properties)))):
+        if expiration and expiration.isdecimal():
+            return {("property", "expiration"): Field("S", expiration.encode())}
     return {}
 
 

@@ -14,7 +14,7 @@ from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.dead_letters.deaths import SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import read_message
 from brokers.rabbitmq.libraries.base import Message
-from brokers.rabbitmq.libraries.failures import is_rejection
+from brokers.rabbitmq.libraries.failures import is_rejection, read_sent_header
 
 
 def describe_test_batch(counts: Mapping[str, int]) -> str:
@@ -51,10 +51,8 @@ def read_replay_id(properties: bytes, reached: Collection[str] | None = None) ->
     A message that was rejected only in queues that the replay didn't reach has inherited the header. Without
     `reached`, those queues are judged from the headers. If it is empty, the replay may have reached any queue.
     """
-    if SENT_BY not in properties:
-        return ""
-    message = read_message(properties)
-    return "" if _has_inherited_id(message, reached) else message.get_text(SENT_BY)
+    token = read_sent_header(properties, SENT_BY).decode(errors="replace")
+    return "" if not token or _has_inherited_id(read_message(properties), reached) else token
 
 
 def _has_inherited_id(message: Message, reached: Collection[str] | None) -> bool:

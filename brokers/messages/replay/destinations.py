@@ -38,6 +38,8 @@ class Destination:
     queue: str = ""
     held: str = ""
     uses_replay_exchange: bool = False
+    # Without its routing key, RabbitMQ would drop the message if it failed again.
+    must_keep_key: bool = False
     # Why the message may miss its source queue, and so needs a safety copy.
     safety_note: str = ""
 
@@ -47,6 +49,12 @@ class Destination:
         if self.uses_replay_exchange:
             return b"", self.queue.encode()
         return self.exchange, self.routing_key
+
+
+def explain_key_obstacle(obstacle: str, *, must_keep_key: bool) -> str:
+    if must_keep_key:
+        return f"{WOULD_BE_DROPPED} {obstacle}"
+    return f"{CANNOT_KEEP_KEY} {obstacle} Or replay without keeping the key."
 
 
 class DestinationChooser:
@@ -127,9 +135,8 @@ class DestinationChooser:
             return by_name
         destination = self._keep_routing_key(queue, received)
         if destination.uses_replay_exchange and self._exchanges and (obstacle := self._exchanges.find_obstacle(queue)):
-            optional = f"{CANNOT_KEEP_KEY} {obstacle} Or replay without keeping the key."
-            return Destination(held=f"{WOULD_BE_DROPPED} {obstacle}" if must_keep_key else optional)
-        return destination
+            return Destination(held=explain_key_obstacle(obstacle, must_keep_key=must_keep_key))
+        return replace(destination, must_keep_key=must_keep_key)
 
     def _keep_routing_key(self, queue: str, received: Address) -> Destination:
         exchanges = self._exchanges

@@ -30,10 +30,7 @@ _HOW_TO_PERMIT: Final = (
     "Give the management user the configure, write and read permissions on warren.replay.* exchanges, and the write "
     "permission on the target queue."
 )
-_AT_LIMIT: Final = (
-    "Warren needs an exchange to keep the routing key, but the cluster has reached its cluster_exchange_limit. Delete "
-    "an unused exchange, raise the limit, or replay without keeping the key."
-)
+_AT_LIMIT: Final = "Warren’s exchange would exceed cluster_exchange_limit. Delete an unused one, or raise the limit."
 
 
 class ExchangeLimitError(ReplayError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 
+from brokers.messages.identity import hash_original_body
 from brokers.messages.replay import ledger
 from brokers.messages.replay.batch import (
     NOT_CHOSEN,
@@ -14,6 +15,7 @@ from brokers.messages.replay.batch import (
     SourceMessage,
 )
 from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
+from brokers.messages.replay.destinations import Destination, explain_key_obstacle
 from brokers.messages.replay.exchanges import ExchangeLimitError, TargetExchanges
 from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
 from brokers.messages.replay.outgoing import Outgoing
@@ -167,6 +169,8 @@ class MessageIntake:
             doubt=incoming.doubt,
             unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
         )
+        if outgoing.edited_body is not None:
+            entry.sent_body = hash_original_body(outgoing.properties, outgoing.edited_body)
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
@@ -178,15 +182,15 @@ class MessageIntake:
         if not self._channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
         if outgoing.destination.uses_replay_exchange:
-            return self._set_up_replay_exchange(outgoing.destination.queue)
+            return self._set_up_replay_exchange(outgoing.destination)
         if not self._exchanges.exists(outgoing.exchange):
             return MessageOutcome.UNROUTABLE, "The exchange does not exist."
         return MessageOutcome.INTENT, ""
 
-    def _set_up_replay_exchange(self, queue: str) -> tuple[MessageOutcome, str]:
+    def _set_up_replay_exchange(self, destination: Destination) -> tuple[MessageOutcome, str]:
         try:
-            if self._exchanges.set_up_replay_exchange(queue):
+            if self._exchanges.set_up_replay_exchange(destination.queue):
                 return MessageOutcome.INTENT, ""
         except ExchangeLimitError as error:
-            return MessageOutcome.HELD, error.detail
+            return MessageOutcome.HELD, explain_key_obstacle(error.detail, must_keep_key=destination.must_keep_key)
         return MessageOutcome.UNROUTABLE, "The target queue does not exist, or is exclusive."

@@ -134,6 +134,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     ttl_ms: int | None = None
     # An undo copy has no row, so the ledger keeps its `Doubt`. None in a ledger from 1.2 or earlier.
     doubt: str | None = None
+    # The `hash_original_body` of what was sent, if that differs from the stored body.
+    sent_body: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

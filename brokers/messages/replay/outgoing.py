@@ -53,7 +53,12 @@ from brokers.rabbitmq.dead_letters.deaths import (
 from brokers.rabbitmq.libraries import UnreplayableError, read_message, records_origin, restore_message
 from brokers.rabbitmq.libraries.base import Message, Payload
 from brokers.rabbitmq.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
-from brokers.rabbitmq.libraries.failures import ResetHeaders, exclude_received_reports, hash_body_id
+from brokers.rabbitmq.libraries.failures import (
+    ResetHeaders,
+    exclude_received_reports,
+    hash_body_id,
+    read_sent_header,
+)
 from brokers.topology.reading import Topology
 
 # The same for every attempt to send a message, so that consumers can detect duplicates.
@@ -365,14 +370,7 @@ def _find_address_to_record(
 
 def read_publish_id(properties: bytes) -> bytes:
     """Return the ID of the publish that last carried a message, or empty bytes."""
-    return read_own_header(properties, PUBLISH_ID)
-
-
-def read_own_header(properties: bytes, name: bytes) -> bytes:
-    try:
-        return get_raw_headers(properties, frozenset({name})).get(name, b"")[5:]
-    except CodecError:
-        return b""
+    return read_sent_header(properties, PUBLISH_ID)
 
 
 def _encode_text(text: str) -> bytes:

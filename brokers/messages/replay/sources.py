@@ -343,6 +343,8 @@ class SourceFinder:
         direct = b"", queue.encode()
         if origin is not None and origin.has_exchange and origin.died and origin.route != direct:
             return origin.route
+        if origin is not None and origin.exchange and not origin.has_exchange:
+            return origin.exchange, origin.routing_key
         # An earlier replay or retry may have replaced the key with the queue's name.
         for death in (*claims.deaths, *claims.history):
             if death.queue == queue and death.route != direct:

@@ -1,4 +1,7 @@
-"""Links the attempts of a message by what Warren’s replays recorded. Equal bodies or message IDs link nothing."""
+"""Links the attempts of a message. That takes both a replay's record and an equal body.
+
+Different messages can have equal bodies, and a consumer can copy a replay's headers to the messages that it publishes.
+"""
 
 from __future__ import annotations
 
@@ -8,21 +11,22 @@ from collections.abc import Collection, Iterable, Iterator
 import numpy as np
 
 from brokers.jobs.models import Job
-from brokers.messages.identity import hash_message
+from brokers.messages.identity import hash_message, hash_original_body
 from brokers.messages.models import RepeatFailure, Scan
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAY_KEY, read_own_header, read_publish_id
+from brokers.messages.replay.outgoing import REPLAY_KEY, read_publish_id
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.scans import store
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.undo.copies import iter_undo_copies
+from brokers.rabbitmq.libraries.failures import read_sent_header
 
 
 def read_replay_key(properties: bytes) -> bytes:
-    """Return the key that a message keeps through all its replays, unless it was inherited from another message."""
-    return read_own_header(properties, REPLAY_KEY) if read_replay_id(properties) else b""
+    """Return the key that a message keeps through all its replays, unless it is known to be inherited."""
+    return read_sent_header(properties, REPLAY_KEY) if read_replay_id(properties) else b""
 
 
 def load_failure_ids(job_id: int) -> set[bytes]:
@@ -49,10 +53,22 @@ def count_returned_originals(job_id: int) -> Counter[bytes]:
     job = Job.objects.get(pk=job_id)
     spec = parse_replay_spec(job.params)
     scans = store.get_usable_scans().filter(broker=spec.target.broker_id or job.broker_id, vhost=spec.target_vhost)
-    scanned = iter_scanned_failures(filter(store.can_decrypt, scans), {spec.token})
-    ids = (load_failure_ids(job_id) | {read_publish_id(message.raw.properties) for message in scanned}) - {b""}
-    if not ids:
+    scanned = (message.raw for message in iter_scanned_failures(filter(store.can_decrypt, scans), {spec.token}))
+    failures = {(read_publish_id(raw.properties), hash_original_body(raw.properties, raw.body)) for raw in scanned}
+    # Where a scan has the failed message, its body decides.
+    ids = load_failure_ids(job_id) - {publish_id for publish_id, _ in failures}
+    if not ids and not failures:
         return Counter()
-    sent = (line.entry for line in ledger.iter_logged_messages(job_id, ledger.ARRIVED))
-    returned = Counter(entry.digest for entry in sent if entry.publish_id in ids or entry.body_id in ids)
-    return returned & Counter(hash_message(message) for _, message in iter_undo_copies(job_id))
+    copies: Counter[bytes] = Counter()
+    bodies = {}
+    for _, message in iter_undo_copies(job_id):
+        digest = hash_message(message)
+        copies[digest] += 1
+        bodies[digest] = hash_original_body(message.properties, message.body)
+    returned: Counter[bytes] = Counter()
+    for line in ledger.iter_logged_messages(job_id, ledger.ARRIVED):
+        entry = line.entry
+        is_scanned = (entry.publish_id, entry.sent_body or bodies.get(entry.digest)) in failures
+        if (entry.publish_id and is_scanned) or entry.publish_id in ids or entry.body_id in ids:
+            returned[entry.digest] += 1
+    return returned & copies

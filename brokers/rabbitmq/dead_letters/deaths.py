@@ -85,7 +85,7 @@ class Origin:
     - `queue` and `reason` say where and why the message was first dead-lettered. They are empty if unknown.
     - `certain` is false if the origin was guessed, for example from the oldest `x-death` entry.
     - `died` is false if the message was moved to another queue without being dead-lettered.
-    - `has_exchange` is false if the routing key is not for `exchange`, so that only `queue` leads back.
+    - `has_exchange` is false if only `queue` leads back. `exchange` is then empty if it is unknown.
     """
 
     exchange: bytes

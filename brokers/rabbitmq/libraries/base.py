@@ -115,6 +115,8 @@ class Library:
     # Returns Unix seconds.
     read_failure_time: Callable[[Message], int | None] | None = None
     read_origin: Callable[[Message], Origin | None] | None = None
+    # Returns the `expiration` that the message was published with, if only the library's report has it.
+    read_expiration: Callable[[Message], str] | None = None
 
     # A regular expression for the headers that a replay removes: failure details and retry counters.
     reset_headers: bytes = b""

@@ -12,6 +12,7 @@ from typing import Final
 from brokers.rabbitmq.amqp.fields import CodecError, Table, decode_value, find_field
 from brokers.rabbitmq.amqp.properties import (
     NONE,
+    get_raw_headers,
     get_text_property,
     replace_headers,
     split_headers,
@@ -222,6 +223,26 @@ def restore_message(message: Message) -> Payload:
                 "Edit the message, or retry it with the library's own tool."
             ) from error
     return Payload(message.properties, message.body)
+
+
+def unwrap_message(properties: bytes, body: bytes = b"") -> Payload:
+    """Like `restore_message`, for comparisons. A message that can't be restored is returned as it is."""
+    try:
+        return restore_message(catalog.read_message(properties, body))
+    except UnreplayableError:
+        return Payload(properties, body)
+
+
+def read_sent_header(properties: bytes, name: bytes) -> bytes:
+    """Return a string header, even if the library has moved it into its failure report. Empty if it is missing."""
+    if name not in properties:
+        return b""
+    names = frozenset({name})
+    try:
+        headers = get_raw_headers(properties, names) or get_raw_headers(unwrap_message(properties).properties, names)
+    except CodecError:
+        return b""
+    return Message(headers).get_bytes(name)
 
 
 class ResetHeaders:

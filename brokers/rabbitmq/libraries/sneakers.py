@@ -10,7 +10,7 @@ import base64
 from typing import Any, Final
 
 from brokers.rabbitmq.amqp.properties import edit_properties
-from brokers.rabbitmq.dead_letters.deaths import Origin
+from brokers.rabbitmq.dead_letters.deaths import FIRST_EXCHANGE, Origin
 from brokers.rabbitmq.libraries.base import (
     Failure,
     Library,
@@ -23,6 +23,7 @@ from brokers.rabbitmq.libraries.base import (
 )
 from brokers.rabbitmq.libraries.json_properties import build_properties
 from brokers.rabbitmq.libraries.times import parse_time
+from brokers.rabbitmq.own_queues import is_replay_exchange
 
 _HEADER: Final = b"retry_info"
 
@@ -60,12 +61,36 @@ def _read_failure_time(message: Message) -> int | None:
     return parse_time(get_text(_read_report(message), "failed_at"))
 
 
+def _read_saved_headers(message: Message) -> dict[str, Any]:
+    return get_object(_read_saved_properties(_read_report(message)), "headers")
+
+
+def _find_rejection(headers: dict[str, Any]) -> dict[str, Any]:
+    deaths = headers.get("x-death")
+    listed = map(get_object, deaths) if isinstance(deaths, list) else ()
+    return next((death for death in listed if get_text(death, "reason") == "rejected"), {})
+
+
 def _read_origin(message: Message) -> Origin | None:
-    deaths = get_object(_read_saved_properties(_read_report(message)), "headers").get("x-death")
-    for death in deaths if isinstance(deaths, list) else ():
-        if get_text(death, "reason") == "rejected":
-            return build_queue_origin(get_text(death, "queue"))
-    return None
+    headers = _read_saved_headers(message)
+    death = _find_rejection(headers)
+    exchange = get_text(death, "exchange")
+    if is_replay_exchange(exchange):
+        exchange = get_text(headers, FIRST_EXCHANGE.decode())
+    keys = death.get("routing-keys")
+    key = keys[0] if isinstance(keys, list) and keys else None
+    origin = build_queue_origin(get_text(death, "queue"))
+    if not (origin and exchange and isinstance(key, str)):
+        return origin
+    address = exchange.encode(errors="replace"), key.encode(errors="replace")
+    if max(map(len, address)) > 255:
+        return origin
+    # The exchange's other subscribers have their copies, so only the queue leads back.
+    return Origin(address[0], (address[1],), origin.queue, "", has_exchange=False)
+
+
+def _read_expiration(message: Message) -> str:
+    return get_text(_find_rejection(_read_saved_headers(message)), "original-expiration")
 
 
 def _unwrap(message: Message) -> Payload | None:
@@ -91,6 +116,7 @@ LIBRARY: Final = Library(
     read_failure=_read_failure,
     read_failure_time=_read_failure_time,
     read_origin=_read_origin,
+    read_expiration=_read_expiration,
     restore=_unwrap,
     error_queue_suffixes=("-error",),
     retry_queues="{queue}-retry",

@@ -131,7 +131,7 @@ class ArchiveMerge:
         outdated = ArchiveSegment.objects.filter(job_id__in=self._undo.outdated_jobs)
         queues = set(outdated.values_list("key__broker_id", "key__vhost", "key__queue"))
         segments.delete_segments(outdated)
-        ReplayEdit.objects.filter(job__in=self._undo.erased_incoming_jobs).delete()
+        ReplayEdit.objects.filter(job__in=self._undo.erased_incoming_jobs | self._undo.erased_edits).delete()
         for rows in _iter_batches(self._erased):
             queues.update(rows.values_list("broker_id", "vhost", "queue"))
             erase_messages(rows, None, only_from=[Place.COPY])

@@ -28,6 +28,7 @@ class UndoMerge:
     - `kept_segments`: the current database's segments that stay.
     - `outdated_jobs`: the incoming jobs whose copies were since erased, used or added to.
     - `erased_jobs` and `erased_incoming_jobs`: the jobs in each database whose copies a user erased.
+    - `erased_edits`: the incoming jobs whose edited message a user erased.
     """
 
     def __init__(self, source: str, *, is_damaged: bool) -> None:
@@ -37,6 +38,8 @@ class UndoMerge:
         erasures = _load_erasures(DEFAULT_DB_ALIAS) | _load_erasures(source)
         self.erased_jobs = _find_erased_jobs(DEFAULT_DB_ALIAS, erasures)
         self.erased_incoming_jobs = _find_erased_jobs(source, erasures)
+        edited = Job.objects.filter(params__is_edited=True, counts__has_key="erased").values_list("pk", flat=True)
+        self.erased_edits = {self._incoming_ids[pk] for pk in edited if pk in self._incoming_ids}
         # Taking all of a job's copies from the backup would bring back those that were used or erased.
         repair_segments(_get_copies(DEFAULT_DB_ALIAS), _get_copies(source))
         newer = self._find_jobs_with_newer_copies(source, is_damaged=is_damaged)

@@ -22,7 +22,7 @@ from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
 _NOTES = (
-    "These are all copies of one message, from each of its attempts in this vhost. Its text in scans is erased too.",
+    "These are the copies of one message, from each of its attempts in this vhost. Its text in scans is erased too.",
     "Queues and backups are not affected. Replay ledgers keep the message ID and routing key.",
 )
 

@@ -16,8 +16,10 @@ from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive.upkeep import merge_small_segments
 from brokers.messages.auto_scans.collecting.schedule import list_available_queues
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
-from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, ReplayEdit
 from brokers.messages.replay import ledger
+from brokers.messages.replay.attachment import Attachment, save_attachment
+from brokers.messages.replay.spec import Edit
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
@@ -280,6 +282,18 @@ def test_a_restore_does_not_bring_back_an_erased_message(shop, backup) -> None:
     MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "other"), ("shop", "replay", "other")]
+
+
+def test_a_restore_does_not_bring_back_an_erased_edit(shop, backup) -> None:
+    store(shop, "secret")
+    digest = bytes(ArchivedMessage.objects.get().digest)
+    job = store_undo(shop, "replay", "other", is_edited=True)
+    save_attachment(job, Attachment(edit=Edit(b"\0\0", b"edited secret")))
+    ledger.log_message_batch(job.pk, 0, [ledger.Entry(digest, b"", b"", 6, False, None)], b"\1")
+    run("backup", backup)
+    MessageErasure(get_command_line_actor(), shop, "/", "dead", digest.hex()).run(Consent(expected_messages=2))
+    run("restore", backup, "--replace")
+    assert not ReplayEdit.objects.exists()
 
 
 def test_a_restore_repairs_damaged_undo_copies_and_leaves_out_the_used_ones(shop, backup) -> None:

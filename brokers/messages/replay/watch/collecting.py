@@ -18,7 +18,8 @@ from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch, load_watch
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.dead_letters.deaths import SENT_BY
-from brokers.rabbitmq.libraries import may_drop_headers, read_message
+from brokers.rabbitmq.libraries import may_drop_headers
+from brokers.rabbitmq.libraries.failures import read_sent_header
 
 # If no message is collected for this long while some are waiting, the queue is treated like any other.
 STALLED_MS = 20_000
@@ -29,9 +30,8 @@ def record_archived_failures(
 ) -> None:
     """Call this in the transaction that stores the messages, before another job can remove them."""
     rows = dict(zip(ids, messages, strict=True))
-    tokens = {
-        pk: read_message(one.properties).get_text(SENT_BY) for pk, one in rows.items() if SENT_BY in one.properties
-    }
+    headers = {pk: read_sent_header(one.properties, SENT_BY) for pk, one in rows.items()}
+    tokens = {pk: header.decode(errors="replace") for pk, header in headers.items() if header}
     jobs = _list_replays(broker_id, vhost, queue, set(tokens.values()))
     if not jobs:
         return

@@ -13,7 +13,7 @@ from brokers.messages.identity import hash_message
 from brokers.messages.models import RepeatFailure
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAY_KEY, read_own_header, read_publish_id
+from brokers.messages.replay.outgoing import REPLAY_KEY, read_publish_id
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.replay.watch.queues import REMOVED
@@ -23,7 +23,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, SENT_BY
 from brokers.rabbitmq.libraries import may_drop_headers
-from brokers.rabbitmq.libraries.failures import hash_body_id
+from brokers.rabbitmq.libraries.failures import hash_body_id, read_sent_header
 
 _MAX_ID_BYTES = 64
 
@@ -70,7 +70,7 @@ class SentMessages:
 def _read_id(message: Delivery | RawMessage) -> bytes:
     # 1.1 added no publish ID.
     properties = message.properties
-    return read_publish_id(properties) or read_own_header(properties, REPLAY_KEY) or hash_message(message)
+    return read_publish_id(properties) or read_sent_header(properties, REPLAY_KEY) or hash_message(message)
 
 
 def record_failures(job_id: int, queue: str, ids: Iterable[bytes], *, is_certain: bool = True) -> None:

@@ -130,3 +130,10 @@ def test_source_queue_does_not_replace_the_routing_key(sample: Sample) -> None:
     assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader(), {}).is_selected(deliver(sample))
     out = send(sample, Target("origin"))
     assert (out.exchange, out.routing_key) == (b"", b"shop.shipping")
+
+
+@all_cases("name", ["Sneakers", "Sneakers, wrapped"])
+def test_sneakers_report_has_the_route_but_leads_only_to_its_queue(name: str) -> None:
+    kept = send(SAMPLES[name], Target("own_queue", keep_routing_key=True))
+    assert (kept.source.received, kept.routing_key) == ((b"orders", b"order.created"), b"order.created")
+    assert send(SAMPLES[name], Target()).destination.address == (b"", b"shop.shipping")
