@@ -107,6 +107,7 @@ def replay_messages(
                 describe_unacked_messages(trial.held_by_consumers),
                 trial.lost_if_rejected,
                 *trial.full,
+                *trial.warnings,
             ]
             lines += [
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue (they stay in the source)'}"

@@ -70,3 +70,15 @@ def test_replay_starts_with_a_dry_run(any_broker, vhost):
     assert "3 would go to work" in said
     assert "Replay" in replay_messages(*where, confirm=extract_confirmation_code(said))
     assert AuditEntry.objects.filter(action="letters.replay").count() == 1
+
+
+def test_dry_run_has_the_warnings(any_broker, vhost):
+    row = register_test_broker(any_broker, "shop-of-warnings")
+    shop = Shop(any_broker, vhost)
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
+    shop.dead_letter([b"a"])
+    set_caller(Role.ADMINISTRATOR)
+    assert "permissions of work’s consumers are unknown" in replay_messages(
+        row.name, vhost, "dead", keep_routing_key=True
+    )
