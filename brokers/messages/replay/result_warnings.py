@@ -18,8 +18,8 @@ _POSSIBLE_LOSS = (
 _RISKS: dict[str, str] = {
     RiskCode.RETRIES_REFUSED: (
         "A consumer’s user lacks the write permission on Warren’s replay exchange. If it published retries there, "
-        "RabbitMQ refused them, which Warren can’t see. If the application’s log shows ACCESS_REFUSED, add the "
-        "permission and use Replay again."
+        "RabbitMQ refused them, which Warren can’t see. If the application’s log shows ACCESS_REFUSED, use Replay "
+        "again. Its preview names the user and the permission to add."
     ),
     RiskCode.RETRIES_UNKNOWN: "Whether the consumers may publish retries to Warren’s replay exchange is unknown.",
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",

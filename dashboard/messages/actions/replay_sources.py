@@ -19,8 +19,9 @@ from brokers.messages.replay.dry_run import forecast_replay_without_reading
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.queue_source import describe_replay_refusal
 from brokers.messages.replay.selection_filter import ReplayFilter
+from brokers.messages.scans.archive_index.reading import count_damaged_messages
 from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import SelectedMessages
+from brokers.messages.scans.selection import SelectedMessages, Selection
 from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
@@ -54,12 +55,16 @@ class ReplaySource:
     def has_preview(self) -> bool:
         return self.found is not None or self.is_free_to_read
 
+    def count_damaged(self) -> int:
+        """Return how many damaged messages may belong to the selection, which can't include them."""
+        return count_damaged_messages(self.found.scan) if self.found else 0
+
     def limit_request(self, request: ReplayRequest) -> ReplayRequest:
         """Resolve the request's filters to scanned messages, if a scan is used. Raises ScanUnavailableError."""
+        request = replace(request, often=request.often or self.is_explicit)
         if self.found is None:
             return request
-        limited = limit_to_selection(request, self.found.scan, _apply_filters(self.found, request))
-        return replace(limited, first=None, often=request.often or self.is_explicit)
+        return replace(limit_to_selection(request, self.found.scan, _apply_filters(self.found, request)), first=None)
 
     def preview(self, access: ReplayAccess, request: ReplayRequest) -> DryRun:
         """Raises the same errors as starting the replay."""
@@ -83,7 +88,7 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     if params.get("undo_of"):
         return ReplaySource(is_free_to_read=True)
     if any(name in params for name in SCAN_PARAMS):
-        return ReplaySource(find_selected_messages(rights, broker, params), is_explicit=True)
+        return _choose_source_for_selection(find_selected_messages(rights, broker, params))
     if is_archive_requested(params):
         return ReplaySource(is_free_to_read=True)
     request = ReplayRequest(read_param(params, "vhost"), read_param(params, "name"))
@@ -107,6 +112,13 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     if "include_unscanned" in params:
         found = None
     return ReplaySource(found, ready=ready, outdated_count=scanned)
+
+
+def _choose_source_for_selection(found: ScanSelection) -> ReplaySource:
+    # A scan leaves out damaged messages, but a job for the whole archive must count them.
+    if found.selection == Selection() and count_damaged_messages(found.scan):
+        return ReplaySource(is_free_to_read=True, is_explicit=True)
+    return ReplaySource(found, is_explicit=True)
 
 
 def _find_usable_scan(rights: Rights, broker: Broker, params: QueryDict) -> ScanSelection | None:

@@ -153,8 +153,15 @@ class _ReplayDialog:
         try:
             self._run_side_action()
             self._load_source()
+            damaged = self.source.count_damaged()
             if response := self._preview_or_start():
                 return response
+            if self.preview and self.source.count_damaged() > damaged:
+                # The preview has found damage, so the selection has changed.
+                self.preview = None
+                self._load_source()
+                if response := self._preview_or_start():
+                    return response
         except ScanUnavailableError as error:
             if not self.form.is_submitted:
                 return self._render_error(error.detail)

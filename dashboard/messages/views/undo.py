@@ -40,7 +40,7 @@ def put_back_dialog(request: HttpRequest, replay_id: int) -> HttpResponse:
     result = get_replay_result(replay.job, replay.spec)
     context = {
         "returned": returned,
-        "has_unidentified": result.has_failures and not returned,
+        "has_unidentified": result.has_failures and returned < count,
         "broker": broker,
         "spec": replay.spec,
         "count": count,

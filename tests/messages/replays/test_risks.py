@@ -12,6 +12,7 @@ from brokers.messages.groups import compute_group
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.safety_copies import get_safety_copies
 from brokers.problems.detection.registry import get_detectors
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
@@ -184,6 +185,17 @@ def test_a_new_dead_letter_queue_only_warns(watched_broker, vhost, shop, api):
     job = replay(watched_broker, vhost, target=OWN_QUEUE)
     assert shop.bodies("work") == [b"a"] * 6
     assert "now lead elsewhere" in api.call("GET", f"/replays/{job.pk}").json()["outcome_summary"]
+
+
+@pytest.mark.parametrize(("successor", "copies"), [("work.v2", 0), ("audit", 1)])
+def test_only_a_queues_next_version_counts_as_that_queue(watched_broker, vhost, shop, successor, copies):
+    shop.dead_letter([b"a"])
+    shop.channel.queue_delete("work")
+    shop.channel.queue_declare(successor, durable=True)
+    shop.channel.queue_bind(successor, "orders", "order.*")
+    replay(watched_broker, vhost)
+    assert shop.bodies(successor) == [b"a"]
+    assert get_safety_copies().count() == copies
 
 
 def test_an_archive_outlives_its_vhost(any_broker, watched_broker, vhost, shop, admin, api):

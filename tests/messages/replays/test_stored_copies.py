@@ -1,19 +1,28 @@
 """Damaged segments, and the links between a message's attempts."""
 
+import json
+
+import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.models import ArchivedMessage, ArchiveSegment
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Scan
+from brokers.messages.replay.attachment import Attachment
+from brokers.messages.replay.replay_job import start_replay
+from brokers.messages.replay.spec import Edit, MessageSelection, Spec
+from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import iter_undo_copies
 from brokers.problems.detection.registry import get_detectors
 from dashboard.accounts.models import Role
+from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.auto_scans.site import poll_now
-from tests.messages.replays.dialogs import open_replay_dialog
+from tests.messages.replays.dialogs import Dialog, open_replay_dialog
+from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import open_job, run_job
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages.dead_letters import replay
-from tests.support.messages.scans import scan_queue
+from tests.support.messages.dead_letters import replay, run_job_inline
+from tests.support.messages.scans import index_archives, read_messages, scan_queue
 from tests.support.warren.detectors import run_detector
 from tests.support.warren.pages import Page
 
@@ -62,6 +71,23 @@ def test_replay_skips_and_counts_a_damaged_segment(watched_broker, vhost, shop, 
     assert "2 sent, 2 skipped as damaged" in open_job(admin, job).text
 
 
+@pytest.mark.parametrize("is_group", [False, True])
+def test_dialog_counts_the_damage_that_its_preview_finds(watched_broker, vhost, shop, admin, archive, is_group):
+    for bodies in ([b"lost", b"lost too"], [b"intact"]):
+        shop.dead_letter(bodies)
+        archive()
+    index_archives()
+    scan = Scan.objects.get()
+    group = f"&group={build_group_rows(scan)[0].key}" if is_group else ""
+    ArchiveSegment.objects.filter(count=2).update(sealed=bytes(40))
+    dialog = Dialog(admin, f"{url(scan, 'replay')}&archived=1{group}").submit()
+    assert dialog.button == "Replay 1 message"
+    assert "damaged" in dialog.text
+    dialog.submit(do="start")
+    assert run_job().detail == ("1 sent." if is_group else "1 sent, 2 skipped as damaged.")
+    assert shop.bodies("work") == [b"intact"]
+
+
 @pytest.mark.usefixtures("damaged")
 def test_damage_is_a_problem_until_its_messages_are_deleted(watched_broker, vhost, shop, admin):
     assert "damaged" in Page.open(admin, f"/brokers/{watched_broker.pk}/archive", vhost=vhost, name="dead").text
@@ -97,6 +123,7 @@ def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost,
     assert sorted(message.body for _, message in iter_undo_copies(job.pk)) == [b"a", b"twin"]
     assert "Skip the 2 of 4 that already came back" in dialog.text
     assert "every message has already come back" in dialog.press("Put back").text
+    assert "would only add duplicates" in open_job(admin, job).follow("Put back…").text
     replay(watched_broker, vhost, from_archive=from_archive)
     assert sorted(shop.bodies("work")) == bodies
 
@@ -127,6 +154,64 @@ def test_erasing_a_result_covers_every_attempt(watched_broker, vhost, shop, api,
     for job in Job.objects.filter(params__keeps_undo=True):
         replay(watched_broker, vhost, from_archive=True, undo_of=job.pk)
     assert shop.bodies("work") == [b"other"] * (2 + is_deleted)
+
+
+def erase(admin, query):
+    return Page.open(admin, "/dead-letters/search", q=query).follow("Erase…").press("Erase all copies").text
+
+
+def list_undo_copies(job):
+    return [message for _, message in iter_undo_copies(job.pk)]
+
+
+def test_messages_that_inherit_the_replay_key_are_not_attempts(watched_broker, vhost, shop, admin, archive):
+    shop.dead_letter([b"batch"])
+    job = replay(watched_broker, vhost, keeps_undo=True)
+    ((_, properties, _),) = shop.take("work")
+    properties.headers |= {"x-exception-message": "No account", "x-original-exchange": "ledger"}
+    for body in (b"entry-alice", b"entry-bobby"):
+        shop.channel.basic_publish("", "dead", body, properties)
+    archive()
+    assert "Erased 1 copy" in erase(admin, "entry-alice")
+    assert [message.body for message in list_undo_copies(job)] == [b"batch"]
+    assert not count_returned_originals(job.pk)
+    assert ArchivedMessage.objects.exclude(segment=None).count() == 1
+
+
+def test_erasing_keeps_a_twin_with_other_headers(watched_broker, vhost, shop, admin, archive):
+    shop.dead_letter([b"twin"] * 2, lambda at: pika.BasicProperties(headers={"customer": ("alice", "bobby")[at]}))
+    archive()
+    Page.open(admin, "/dead-letters/search", q="twin")
+    job = replay(watched_broker, vhost, from_archive=True, keeps_undo=True)
+    shop.channel.basic_get("work", auto_ack=True)
+    reject_first(shop, 1)
+    archive()
+    assert "Erased 2 copies" in erase(admin, "bobby")
+    assert [b"alice" in message.properties for message in list_undo_copies(job)] == [True]
+
+
+def test_erasing_an_edited_message_covers_its_original(watched_broker, vhost, shop, admin, archive):
+    shop.dead_letter([b"customer-77"])
+    (original,) = read_messages(scan_queue(watched_broker, vhost), [1])
+    spec = Spec(vhost, "dead", select=MessageSelection(digests=(original.digest,)), is_edited=True, keeps_undo=True)
+    edit = Edit(properties=original.raw.properties, body=b"customer-78")
+    job = run_job_inline(start_replay(watched_broker, spec, "ada", attachment=Attachment(edit=edit)))
+    reject_first(shop, 1)
+    archive()
+    assert count_returned_originals(job.pk).total() == 1
+    assert "Erased 2 copies" in erase(admin, "customer-78")
+    assert not list_undo_copies(job)
+
+
+def test_failure_is_recognized_inside_a_sneakers_report(watched_broker, vhost, shop):
+    shop.dead_letter([b"a"])
+    job = replay(watched_broker, vhost, keeps_undo=True)
+    ((_, properties, body),) = shop.take("work")
+    report = {"num_attempts": 3, "failed_at": "2027-01-03T09:00:00Z", "properties": {"headers": properties.headers}}
+    headers = {"retry_info": json.dumps(report, default=str)}
+    shop.channel.basic_publish("", "dead", body, pika.BasicProperties(headers=headers))
+    scan_queue(watched_broker, vhost)
+    assert count_returned_originals(job.pk).total() == 1
 
 
 def test_erasing_needs_the_permission_the_count_and_an_empty_queue(watched_broker, vhost, shop, api, admin):

@@ -17,7 +17,7 @@ from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.errors import ArchiveUnreadableError
-from brokers.messages.models import ArchivedMessage, ArchiveKey, Place, Scan
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place, Scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 logger = logging.getLogger(__name__)
@@ -46,8 +46,16 @@ def list_unreadable_keys(scan: Scan) -> list[int]:
 
 
 def list_damaged_segments(scan: Scan) -> list[int]:
-    damaged = get_damaged_segments().filter(key__broker=scan.broker_id, key__vhost=scan.vhost, key__queue=scan.queue)
-    return list(damaged.filter(job_id=None).values_list("pk", flat=True))
+    return list(_get_damaged_segments(scan).values_list("pk", flat=True))
+
+
+def count_damaged_messages(scan: Scan) -> int:
+    return sum(_get_damaged_segments(scan).values_list("count", flat=True)) if scan.is_archive else 0
+
+
+def _get_damaged_segments(scan: Scan) -> QuerySet[ArchiveSegment]:
+    place = {"key__broker": scan.broker_id, "key__vhost": scan.vhost, "key__queue": scan.queue}
+    return get_damaged_segments().filter(**place, job_id=None)
 
 
 def get_readable_messages(scan: Scan) -> QuerySet[ArchivedMessage]:

@@ -102,7 +102,7 @@ def check_scan_selection(
         found.find_last_failure_timestamp(),
         scan.scanned_ms or 0,
         clock.now_ms(),
-        is_partial=bool(scan.limit_reason),
+        is_partial=bool(scan.limit_reason) and not scan.is_archive,
     )
     replay_counts = found.selected.counts_by_times_replayed
     if often := sum(count for replays, count in replay_counts.items() if replays >= HOLD_AFTER):
