@@ -12,8 +12,8 @@ from brokers.messages.replay.replay_job import describe_target
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, record_refusal
 from dashboard.accounts.guards import PermissionTarget, RefusedError, require_permission
-from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.queries.replays.job_permissions import list_requirements
 
 Attempt = Literal["dry_run", "start"]
 
@@ -53,21 +53,18 @@ def authorize_replay(
     if attempt:
         request = _normalize_and_validate(broker, request)
     target = _get_target(broker, request)
-    # The target comes first, so that the audit entry below never names a broker that the actor can't see.
-    if target != PermissionTarget(broker, request.vhost):
-        require_permission(actor.rights, Permission.REPLAY, target.broker, target.vhost)
-    try:
-        require_permission(actor.rights, Permission.REPLAY, broker, request.vhost)
-    except RefusedError as error:
-        if attempt:
-            action, intent = describe_attempt(broker, request, attempt)
-            record_refusal(
-                actor, action, str(error), broker=broker, vhost=request.vhost, subject=request.queue, intent=intent
-            )
-        raise
+    source = PermissionTarget(broker, request.vhost)
     deletes = request.away == "nowhere"
-    if deletes:
-        require_permission(actor.rights, Permission.PURGE, broker, request.vhost)
+    for permission, place in list_requirements(source, target, deletes=deletes):
+        try:
+            require_permission(actor.rights, permission, place.broker, place.vhost)
+        except RefusedError as error:
+            if attempt and place == source:
+                action, intent = describe_attempt(broker, request, attempt)
+                record_refusal(
+                    actor, action, str(error), broker=broker, vhost=request.vhost, subject=request.queue, intent=intent
+                )
+            raise
     return ReplayAccess(actor, broker, request.vhost, target, may_delete=deletes)
 
 

@@ -15,13 +15,14 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
-from dashboard.accounts.guards import PermissionTarget, require_permission
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
+from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
 from dashboard.messages.actions.replay_confirmation import preview_marking_messages_as_delivered
 from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND
+from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 
 Verb = Literal["pause", "resume", "cancel"]
 VERBS: tuple[Verb, ...] = ("pause", "resume", "cancel")
@@ -33,12 +34,11 @@ _STOPPING_S = 3.0
 def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
     """Pause, resume or cancel a replay, and return the updated job.
 
-    A running replay stops only after it finishes the messages in flight, so pausing or canceling may block briefly. To
-    resume, the user needs the replay permission on the target vhost as well as the source.
+    A running replay stops only after it finishes the messages in flight, so pausing or canceling may block briefly.
 
     Raises RefusedError, and JobEndedError if the replay has ended.
     """
-    with _audit_job_action(actor, f"letters.{verb}_replay", job, sends=verb == "resume") as done:
+    with _audit_job_action(actor, f"letters.{verb}_replay", job, only_stops=verb != "resume") as done:
         steered = {"pause": jobs.pause_job, "resume": jobs.resume_job, "cancel": jobs.cancel_job}[verb](job.pk)
         end = clock.monotonic() + _STOPPING_S
         while steered.asked and steered.is_live and clock.monotonic() < end:
@@ -56,7 +56,8 @@ def preview_deleting_unconfirmed_messages(actor: Actor, job: Job, lines: Sequenc
     ActionRefusedError.
     """
     broker = _require_ended_replay(job)
-    require_permission(actor.rights, Permission.REPLAY, broker, str(job.params["vhost"]))
+    if refusal := describe_missing_job_permission(actor.rights, job):
+        raise RefusedError(refusal)
     return preview_marking_messages_as_delivered(job, broker, lines)
 
 
@@ -84,7 +85,7 @@ def resolve_unconfirmed_messages(
     if again and parse_replay_spec(job.params).target.is_archive:
         action = "letters.archive"
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
-    with _audit_job_action(actor, action, job, intent, sends=again) as done:
+    with _audit_job_action(actor, action, job, intent) as done:
         if not again:
             preview = preview_marking_messages_as_delivered(job, _require_ended_replay(job), lines)
             done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
@@ -115,14 +116,11 @@ def disable_replay_protection(actor: Actor, job: Job) -> None:
 
 def disable_undo(actor: Actor, job: Job) -> None:
     """Let a paused job continue without new undo copies. Raises RefusedError and ActionRefusedError."""
-    spec = parse_replay_spec(job.params)
-    if spec.target.kind == "nowhere" and spec.settles is None and job.broker is not None:
-        require_permission(actor.rights, Permission.PURGE, job.broker, spec.vhost)
     _change_stopped_replay(actor, "letters.disable_undo", job, "undo setting", {"keeps_undo": False})
 
 
 def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, params: Mapping[str, object]) -> None:
-    with _audit_job_action(actor, action, job, params, sends=True), transaction.atomic():
+    with _audit_job_action(actor, action, job, params), transaction.atomic():
         locked = Job.objects.select_for_update().get(pk=job.pk)
         if locked.state == JobState.RUNNING:
             raise ActionRefusedError(f"The replay is running. Pause it to change its {setting}.")
@@ -133,33 +131,22 @@ def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, pa
 
 
 def _audit_job_action(
-    actor: Actor, action: str, job: Job, intent: Mapping[str, object] | None = None, *, sends: bool
+    actor: Actor, action: str, job: Job, intent: Mapping[str, object] | None = None, *, only_stops: bool = False
 ) -> AbstractContextManager[AuditedAction]:
-    """Return a context manager that authorizes and audits an action on a replay job.
-
-    Pass `sends=True` if the action publishes messages. The user then needs the replay permission on the target vhost as
-    well as the source.
-    """
+    """Authorize and audit an action on a job. Stopping one requires only the replay permission on its source."""
+    vhost = str(job.params.get("vhost", ""))
+    subject = f"replay {job.pk}"
+    intent = {"queue": job.params.get("queue", ""), **(intent or {})}
+    if not only_stops and (refusal := describe_missing_job_permission(actor.rights, job)):
+        record_refusal(actor, action, refusal, broker=job.broker, vhost=vhost, subject=subject, intent=intent)
+        raise RefusedError(refusal)
     return act(
         actor,
         action,
         needs=None,
         permission=Permission.REPLAY,
         broker=job.broker,
-        vhost=str(job.params.get("vhost", "")),
-        subject=f"replay {job.pk}",
-        intent={"queue": job.params.get("queue", ""), **(intent or {})},
-        also=_get_target_broker_and_vhost(job) if sends else None,
+        vhost=vhost,
+        subject=subject,
+        intent=intent,
     )
-
-
-def _get_target_broker_and_vhost(job: Job) -> PermissionTarget:
-    """Return the broker and vhost that a replay publishes to, for use in a permission check.
-
-    If that broker was removed from Warren, the result names no broker, so the check passes only for users who have the
-    permission on all brokers.
-    """
-    target = parse_replay_spec(job.params).target
-    broker = job.broker if target.broker_id is None else Broker.objects.filter(pk=target.broker_id).first()
-    vhost = str(job.params["vhost"]) if target.vhost is None else target.vhost
-    return PermissionTarget(broker, vhost if broker else "")

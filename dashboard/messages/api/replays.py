@@ -228,7 +228,7 @@ def pause_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
 def resume_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Resume a replay that is paused or is waiting after its test batch.
 
-    Requires the permission to replay on both the source and the target.
+    Requires the same permissions as starting it.
     """
     return _change_replay_state(request, replay_id, "resume")
 

@@ -24,11 +24,10 @@ from dashboard.common.confirmations.views import parse_posted_confirmation, rend
 from dashboard.messages.actions import replay_controls
 from dashboard.messages.actions.reveal import MAX_REASON, reveal_ledger
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
+from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 from dashboard.messages.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
 from dashboard.messages.queries.replays.visible_replays import (
     Replay,
-    can_pause_replay,
-    can_resume_replay,
     get_visible_replay,
 )
 
@@ -69,8 +68,7 @@ def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpRespo
         "offers_reveal": offers_reveal,
         "reason": reason,
         "max_reason": MAX_REASON,
-        "may_steer": can_pause_replay(rights, replay),
-        "may_send": replay.spec.target.kind != "nowhere" and can_resume_replay(rights, replay),
+        "may_resolve": not describe_missing_job_permission(rights, replay.job),
     }
     return render(request, "messages/replays/doubt_list.html", context)
 

@@ -25,6 +25,7 @@ from dashboard.core.cells import Cells, View, hash_static_content
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
+from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
 from dashboard.messages.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
 from dashboard.messages.queries.replays.progress import (
     ReplayProgress,
@@ -43,7 +44,6 @@ from dashboard.messages.queries.replays.undo import UndoCard, build_undo_card
 from dashboard.messages.queries.replays.visible_replays import (
     Replay,
     can_pause_replay,
-    can_resume_replay,
     get_visible_replay,
 )
 from dashboard.messages.queries.replays.words import OUTCOMES, Tile, build_count_tiles, describe_replay, get_state_badge
@@ -82,7 +82,7 @@ class ReplayPage:
     - `open` is true if the log is filtered to show only unconfirmed messages.
     - `doubts` holds the groups of messages whose delivery is uncertain.
     - `may_steer` is true if the user may pause or cancel the replay.
-    - `may_send` is true if the user may resume the replay or resend messages.
+    - `missing_permission` says why the user may not resume or change it, or resolve its messages in doubt.
     """
 
     replay: Replay
@@ -100,7 +100,7 @@ class ReplayPage:
     open: bool
     number: int
     may_steer: bool
-    may_send: bool
+    missing_permission: str
     cells: Cells
     undo: UndoCard | None
 
@@ -302,7 +302,7 @@ def build_replay_page(
         open=open_only,
         number=number,
         may_steer=can_pause_replay(rights, replay),
-        may_send=can_resume_replay(rights, replay),
+        missing_permission=describe_missing_job_permission(rights, replay.job),
         cells=cells,
         undo=build_undo_card(rights, replay, zone),
     )

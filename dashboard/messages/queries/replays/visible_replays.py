@@ -204,15 +204,6 @@ def can_pause_replay(rights: Rights, replay: Replay) -> bool:
     return rights.has_permission(Permission.REPLAY, replay.job.broker_id, replay.spec.vhost)
 
 
-def can_resume_replay(rights: Rights, replay: Replay) -> bool:
-    """Return whether a user may resume a replay and resend its messages.
-
-    This requires the replay permission at both the source and the target.
-    """
-    target = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
-    return can_pause_replay(rights, replay) and rights.has_permission(Permission.REPLAY, *target)
-
-
 def _can_view_vhost(rights: Rights, broker_id: int | None, vhost: str) -> bool:
     # The grants of a removed broker are gone, so require access to all brokers.
     return rights.has_role(Role.VIEWER) if broker_id is None else rights.can_see_vhost(broker_id, vhost)

@@ -1,0 +1,43 @@
+"""Derives a job's permissions from what it does. Continuing a job requires the same permissions as starting it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from brokers.jobs.models import Job
+from brokers.messages.replay.spec import parse_replay_spec
+from brokers.registry.models import Broker
+from dashboard.accounts.guards import PermissionTarget, describe_missing_permission
+from dashboard.accounts.rights import Permission, Rights
+
+
+class Requirement(NamedTuple):
+    permission: Permission
+    place: PermissionTarget
+
+
+def list_requirements(source: PermissionTarget, target: PermissionTarget, *, deletes: bool) -> list[Requirement]:
+    """The target comes first, so that a refusal on the source never names a broker that the user can't see."""
+    requirements = [Requirement(Permission.REPLAY, place) for place in dict.fromkeys((target, source))]
+    if deletes:
+        requirements.append(Requirement(Permission.PURGE, source))
+    return requirements
+
+
+def describe_missing_job_permission(rights: Rights, job: Job) -> str:
+    """Return why a user may not resume or change a job, or resolve its messages in doubt. Empty if they may."""
+    spec = parse_replay_spec(job.params)
+    # Resolving messages in doubt continues the job that left them.
+    while spec.settles and (earlier := Job.objects.filter(pk=spec.settles.job_id).first()):
+        spec = parse_replay_spec(earlier.params)
+    target = job.broker if spec.target.broker_id is None else Broker.objects.filter(pk=spec.target.broker_id).first()
+    places = _locate(job.broker, spec.vhost), _locate(target, spec.target_vhost)
+    for permission, place in list_requirements(*places, deletes=spec.target.kind == "nowhere"):
+        if not rights.has_permission(permission, place.broker.pk if place.broker else None, place.vhost or None):
+            return describe_missing_permission(rights, permission, place.broker, place.vhost)
+    return ""
+
+
+def _locate(broker: Broker | None, vhost: str) -> PermissionTarget:
+    """The grants of a removed broker are gone, so it requires the permission on all brokers."""
+    return PermissionTarget(broker, vhost if broker else "")
