@@ -6,6 +6,7 @@ import pytest
 
 from brokers.core.text.queue_links import build_queue_url
 from brokers.metrics.lag.state import ConsumerState
+from brokers.polling.models import BrokerEvent
 from brokers.problems.detection.detectors import dead_letter_routes, discards
 from brokers.registry.details import QueueDetail, VhostDetail
 from dashboard.accounts.models import Role
@@ -52,6 +53,25 @@ def test_card_says_lost_only_with_a_finding(shop: ScriptedBroker, is_temporary: 
     page = signed_in(make_user("maya", Role.VIEWER)).get(build_queue_url(shop.row.pk, "v", "refunds")).text
     assert bool(findings) != is_temporary
     assert f"{'not dead-lettered' if is_temporary else 'lost'} (no dead-letter exchange)" in page
+
+
+def test_expiry_must_outlast_a_failover_to_notify(shop: ScriptedBroker, clock) -> None:
+    queue = shop.declare("quotes", arguments={"x-message-ttl": 3000})
+    queue.update(consumers=1)
+
+    def work(expired: int) -> None:
+        for name, count in {"published": 300 + expired, "delivered": 300, "acknowledged": 300}.items():
+            queue[name] += count
+        shop.totals["discarded_expired_quorum"] += expired
+
+    def fail_over() -> None:
+        work(10)
+        BrokerEvent.objects.create(broker=shop.row, kind="node_down", at_ms=clock.now_ms)
+
+    shop.run(4, lambda: work(0))
+    shop.run(3, fail_over)
+    assert [one.severity for one in shop.run(2, lambda: work(0)).findings] == ["notice"]
+    assert [one.severity for one in shop.run(4, lambda: work(10)).findings] == ["warning"]
 
 
 def test_loss_without_evidence_is_reported_on_the_broker(shop: ScriptedBroker) -> None:

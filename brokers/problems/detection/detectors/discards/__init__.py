@@ -113,7 +113,7 @@ def _count_heavy_losses(context: Context, episodes: _Episodes) -> set[tuple[int,
         episode = episodes.get(slot, next((one for one in alike if episodes.is_any_open([slot], one)), reason))
         span_s = failure.outcomes.span_s
         is_new = not episode.is_open
-        if is_new and at_ms < episodes.cluster.settled_ms:
+        if (is_new or episode.is_routine) and at_ms < episodes.cluster.settled_ms:
             continue
         # A failure state outlasts the failures, so its count is used only if there is no other.
         if count > 0 and (is_new or at_ms - episode.last_ms > 1000 * span_s + _FAILING_MS):
@@ -201,10 +201,11 @@ def _report(
 def _is_routine_expiry(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> bool:
     """Return whether messages expire only briefly, always have, or have no consumer that should get them."""
     queue = episodes.find_queue(episode.slot)
+    is_brief = episode.is_brief(episodes.cluster.settled_ms)
     if queue is None:
         candidates = map(get_exit_settings, filter(None, map(episodes.find_queue, episode.candidates)))
         has_dead_letters = any(own.detail.is_dead_letter_queue and own.ttl_s < math.inf for own in candidates)
-        return episode.is_brief and not has_dead_letters
+        return is_brief and not has_dead_letters
     own = get_exit_settings(queue)
     if own.exchange is not None or own.detail.all_source_queues.count or own.detail.is_dead_letter_queue:
         return False
@@ -217,7 +218,7 @@ def _is_routine_expiry(snapshot: LatestSnapshot, episodes: _Episodes, episode: E
     is_overdue = snapshot.at_ms - (work.worked_ms or 0) > 1000 * GRACE_S
     is_outage = is_overdue and (is_stalled or (is_away and work.pattern is not WorkPattern.BATCH))
     is_usual = not episode.is_heavy and episode.since_ms - queue.first_seen_ms < _FROM_THE_START_MS
-    return not is_outage and (episode.is_brief or is_usual)
+    return not is_outage and (is_brief or is_usual)
 
 
 def _find_ending(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> str:

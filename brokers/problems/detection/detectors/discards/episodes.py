@@ -42,9 +42,9 @@ class Episode(msgspec.Struct, omit_defaults=True):
     # Since when messages have been lost without a pause.
     unbroken_ms: int = 0
 
-    @property
-    def is_brief(self) -> bool:
-        return not self.is_heavy and self.last_ms - self.unbroken_ms < MINUTE_MS
+    def is_brief(self, settled_ms: int) -> bool:
+        """A failover spreads one burst over several readings, so only the time since `settled_ms` counts."""
+        return not self.is_heavy and self.last_ms - max(self.unbroken_ms, settled_ms) < MINUTE_MS
 
     @property
     def hold_ms(self) -> int:
