@@ -137,8 +137,9 @@ def test_node_failure_while_a_consumer_is_canceled_interrupts_the_replay(local_c
 
     def cancel_and_kill(self, tag):
         cancel(self, tag)
-        if not sent_at_cancel:
-            sent_at_cancel.append(ready("work"))
+        # The consumer is canceled for a round trip every second, to send its acks.
+        sent_at_cancel.append(ready("work"))
+        if sent_at_cancel[-1] == 150 and sent_at_cancel.count(150) == 1:
             local_cluster.kill(2)
 
     monkeypatch.setattr(Channel, "cancel_consumer", cancel_and_kill)
@@ -154,8 +155,7 @@ def test_node_failure_while_a_consumer_is_canceled_interrupts_the_replay(local_c
     wait_until(lambda: fetch_queue_record(row, vhost, "dead").messages_ready == 300, 30, "the queue has statistics")
     to_work = Target("queue", queue="work")
     job = replay(row, vhost, target=to_work, rate=20, select=MessageSelection(text="odd"))
-    # The consumer was not canceled while messages were still being sent.
-    assert sent_at_cancel == [150]
+    assert sent_at_cancel[0] < 150 == sent_at_cancel[-1]
     assert (job.state, HOW_TO_FREE in job.detail, ready("dead")) == ("failed", True, 0), job.detail
 
     local_cluster.restart(2)
@@ -164,7 +164,7 @@ def test_node_failure_while_a_consumer_is_canceled_interrupts_the_replay(local_c
     local_cluster.kill(3)
     local_cluster.restart(3)
     channel = cluster.connect(vhost).channel()
-    wait_until(lambda: ready("dead") == 300, 60, "the stuck messages are ready again")
+    wait_until(lambda: ready("dead") >= 150, 60, "the stuck messages are ready again")
     assert replay(row, vhost, target=to_work).state == "done"
     arrived = [channel.basic_get("work", auto_ack=True)[2] for _ in range(ready("work"))]
     assert (sorted(arrived), ready("dead")) == (sorted(bodies), 0)

@@ -247,6 +247,8 @@ def test_collected_failures_count_after_a_second_replay_and_after_the_watch(inci
     process(2)
     assert check_result(second).headline.endswith("2 of 6 failed again")
     wait_for_headline(first, "6 of 10 failed again")
+    # Put back needs the rows for as long as there are undo copies.
+    clock.advance(6 * 86_400)
     delete_old_failures()
     assert RepeatFailure.objects.count() == 8
     clock.advance(3 * 86_400)
