@@ -22,6 +22,7 @@ COUNTS = {"total": None, "left": None} | dict.fromkeys(
         "in_doubt",
         "unroutable",
         "held",
+        "damaged",
         "came_back",
         "deleted",
         "to_inbox",

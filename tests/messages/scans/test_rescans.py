@@ -134,6 +134,6 @@ def test_scan_stored_by_1_0_is_analyzed_again_without_reading_the_queue(here, vh
     replay(here, vhost, target=Target("nowhere"), first=1)
     Scan.objects.update(version="1.2.", revision=0, removed=b"\x80\0", removals_state="0" * 32)
     shop.take("dead")
-    assert "Applying new" in Page.open(admin, build_queue_url(here, vhost)).text
+    assert "Updating the scan" in Page.open(admin, build_queue_url(here, vhost)).text
     run_scan_jobs()
     assert select_messages(Scan.objects.get(), Selection(query="order:*"), scan.pk).count == 8
