@@ -74,6 +74,21 @@ def test_expiry_must_outlast_a_failover_to_notify(shop: ScriptedBroker, clock) -
     assert [one.severity for one in shop.run(4, lambda: work(10)).findings] == ["warning"]
 
 
+def test_burst_of_expiry_between_small_steps_is_brief(shop: ScriptedBroker) -> None:
+    queue = shop.declare("quotes", arguments={"x-message-ttl": 3000})
+    queue.update(consumers=1)
+
+    def work(expired: int) -> None:
+        for name, count in {"published": 20 + expired, "delivered": 20, "acknowledged": 20}.items():
+            queue[name] += count
+        shop.totals["discarded_expired_quorum"] += expired
+
+    shop.run(4, lambda: work(0))
+    steps = iter([1, 1, 20, 1, 0, 0])
+    assert [one.severity for one in shop.run(6, lambda: work(next(steps))).findings] == ["notice"]
+    assert [one.severity for one in shop.run(5, lambda: work(20)).findings] == ["warning"]
+
+
 def test_loss_without_evidence_is_reported_on_the_broker(shop: ScriptedBroker) -> None:
     for name in ("amqp10-a", "amqp10-b"):
         shop.declare(name).update(consumers=1, delivered=float("nan"))

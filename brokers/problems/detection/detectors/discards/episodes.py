@@ -17,6 +17,7 @@ _STEADY_GAP_MS = 35_000
 _STEADY_HOLD_MS = 2 * MINUTE_MS
 _SPORADIC_HOLD_MS = 10 * MINUTE_MS
 _RATE_SPAN_S = 300
+_BURST_S = 30
 
 
 class Episode(msgspec.Struct, omit_defaults=True):
@@ -41,10 +42,12 @@ class Episode(msgspec.Struct, omit_defaults=True):
     is_routine: bool = False
     # Since when messages have been lost without a pause.
     unbroken_ms: int = 0
+    # Most of the recent loss was within `_BURST_S`. The small steps around that can be sampling errors.
+    is_burst: bool = False
 
     def is_brief(self, settled_ms: int) -> bool:
         """A failover spreads one burst over several readings, so only the time since `settled_ms` counts."""
-        return not self.is_heavy and self.last_ms - max(self.unbroken_ms, settled_ms) < MINUTE_MS
+        return not self.is_heavy and (self.is_burst or self.last_ms - max(self.unbroken_ms, settled_ms) < MINUTE_MS)
 
     @property
     def hold_ms(self) -> int:
@@ -66,9 +69,11 @@ class Episode(msgspec.Struct, omit_defaults=True):
         if rows:
             first = np.flatnonzero((steps > 0) & (loss.times_s > loss.times_s[rows[-1]] - _RATE_SPAN_S))[0]
             span_s = loss.times_s[rows[-1]] - loss.times_s[first - 1]
-            # One burst has no rate of its own, so it is spread over a minute.
-            is_burst = np.count_nonzero(steps[first:]) < 3
-            self.per_minute = float(60 * steps[first:].sum() / max(span_s, 60 * is_burst))
+            recent, times_s = steps[first:], loss.times_s[first:]
+            is_near = abs(times_s[:, None] - times_s) <= _BURST_S / 2
+            self.is_burst = bool((is_near @ recent).max() > recent.sum() / 2)
+            # One or two steps have no rate of their own, so they are spread over a minute.
+            self.per_minute = float(60 * recent.sum() / max(span_s, 60 * (np.count_nonzero(recent) < 3)))
             self.candidates = loss.candidates[:20]
 
     def add_rate(self, per_second: float, start_ms: int, end_ms: int) -> None:
