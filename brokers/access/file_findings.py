@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from brokers.access.files.read import FileUser, PermissionFile
+from brokers.access.files.contents import FileUser, Unresolved
+from brokers.access.files.read import PermissionFile
 from brokers.core.severity import RANKS, Severity
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, format_name_list, offer_fix
@@ -27,6 +29,7 @@ _OPEN_NUMBER: Final = re.compile(r"\^([\w-]*\d)(?:\.[*+])?")
 def check_definitions_file(file: PermissionFile) -> list[AccessFinding]:
     """Return the findings for a valid definitions file, most severe first."""
     findings = [
+        *_list_unresolved_entries(file.unresolved),
         # The users of a partial list may be defined elsewhere.
         *(() if file.note else _check_for_undefined_users_and_vhosts(file.definitions)),
         *_check_users(file.users),
@@ -34,6 +37,14 @@ def check_definitions_file(file: PermissionFile) -> list[AccessFinding]:
         *_check_for_overly_broad_patterns(file.definitions),
     ]
     return sorted(findings, key=lambda finding: (RANKS[finding.severity], finding.code, finding.user))
+
+
+def _list_unresolved_entries(entries: Iterable[Unresolved]) -> Iterator[AccessFinding]:
+    by_place: dict[str, dict[str, None]] = defaultdict(dict)
+    for entry in entries:
+        by_place[entry.place][entry.reason] = None
+    for place, reasons in by_place.items():
+        yield AccessFinding("unresolved", Severity.WARNING, f"Unresolved entry at {place}: {', and '.join(reasons)}.")
 
 
 def _check_for_undefined_users_and_vhosts(file: Definitions) -> Iterator[AccessFinding]:

@@ -14,10 +14,13 @@ from django.core.management import CommandError, call_command
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.access.files.documents import SECTIONS, UNNAMED
+from brokers.access.files.contents import UNNAMED
+from brokers.access.files.definitions import SECTIONS
 from brokers.access.files.read import read_permission_file
 from brokers.core.text_encoding import FileError
-from brokers.rabbitmq.permissions.model import PermissionRow, Queue, TopicRow
+from brokers.rabbitmq.permissions.decision import decide_access
+from brokers.rabbitmq.permissions.model import PermissionRow, Queue, TopicRow, build_access_index
+from brokers.rabbitmq.permissions.question import Question
 from tests.access.edits.conftest import BrokerSandbox, place
 from tests.support.cases import all_cases
 
@@ -44,7 +47,11 @@ OPERATOR = r"""
 apiVersion: rabbitmq.com/v1beta1
 kind: User
 metadata: {name: billing}
-spec: {tags: [monitoring], rabbitmqClusterReference: {name: main}}
+spec: {tags: [monitoring], importCredentialsSecret: {name: login}, rabbitmqClusterReference: {name: main}}
+---
+kind: Secret
+metadata: {name: login}
+data: {username: YmlsbGluZw==}
 ---
 kind: Permission
 metadata: {name: billing-shop}
@@ -72,7 +79,7 @@ ANSIBLE = r"""
         user: billing
         password: !vault secret
         permissions:
-          - {vhost: shop, write_priv: '^(a|b)\.x$', read_priv: /^orders/}
+          - {vhost: shop, configure_priv: '', write_priv: '^(a|b)\.x$', read_priv: /^orders/}
     - rabbitmq_user: {user: old, read_priv: .*, state: absent}
 """
 RESOURCES = [
@@ -116,6 +123,11 @@ TERRAFORM = json.dumps(
         f"base: &base {json.dumps(PATTERNS)}\nusers:\n- name: billing\n  permissions: [{{<<: *base, vhost: shop}}]",
         yaml.safe_dump({"vhosts": [{"name": "shop", "permissions": [{"user": "billing", **PATTERNS}]}]}),
         ANSIBLE,
+        r"- rabbitmq_user: name=billing vhost=shop configure_priv='' write_priv=^(a|b)\.x$ read_priv='/^orders/'",
+        yaml.safe_dump([{"action": "rabbitmq_user user=billing vhost=shop", "args": PATTERNS}]),
+        yaml.safe_dump([{"rabbitmq_user": "user=billing vhost=shop"}, {"rabbitmq_user": ROW}]),
+        yaml.safe_dump({"rabbitmq_users": [{"name": "billing", "vhosts": [{"name": "shop", **PATTERNS}]}]}),
+        yaml.safe_dump({"grants": [{"user": "billing", "vhost": "shop", "permissions": PATTERNS}]}),
         TERRAFORM,
     ],
 )
@@ -138,7 +150,8 @@ def test_resources_supply_queues_tags_and_topic_permissions() -> None:
     [
         ('resource "rabbitmq_permissions" "a" {\n  user = var.user\n}', "terraform show -json"),
         ("{{- if .Values.enabled }}\nkind: Secret\n{{- end }}", "helm template"),
-        ("- rabbitmq_user: {user: a, read_priv: '{{ item.read }}'}", "pattern has a placeholder"),
+        ('resource "kubernetes_manifest" "a" {\n  manifest = {\n kind: "User" }\n}', "terraform show -json"),
+        ("grants:\n- {who: a, perms: [.*, .*, .*]}", "doesn't read permissions in the form at line 2"),
         ("kind: SealedSecret\nspec: {}", "encrypted"),
         ('#!/bin/sh\nrabbitmqctl set_permissions a ".*" ".*" ".*"', "This is a script"),
         ("load_definitions = /etc/rabbitmq/definitions.json", "rabbitmq.conf"),
@@ -164,21 +177,92 @@ def test_other_file_is_named(text: str, error: str) -> None:
         read_permission_file(text.encode())
 
 
+@all_cases(
+    ("text", "place", "reason"),
+    [
+        ("- rabbitmq_user: {user: a, read_priv: '{{ item.read }}'}", "line 1", "read is the placeholder"),
+        ("- name: a\n- rabbitmq_user: user={{ item.name }} read_priv=.*", "line 2", "user is the placeholder"),
+        ("- rabbitmq_user: {user: !vault abc, read_priv: .*}", "line 1", "!vault"),
+        ("- rabbitmq_user: {user: a, permissions: '{{ grants }}'}", "line 1", "a permission is the placeholder"),
+        ("- rabbitmq_user: {user: a, state: '{{ state }}'}", "line 1", "state is the placeholder"),
+        ("- rabbitmq_user: user=a read_priv='.*", "line 1", "arguments can't be read"),
+        ("- rabbitmq_user: user=b\n- command: rabbitmqctl set_permissions a .* .* .*", "line 2", "looks like"),
+        ("- rabbitmq_user: user=b\n- uri: {url: 'http://mq/api/permissions/%2F/a'}", "line 2", "looks like"),
+        ("rabbitmq_users:\n- {user: a, vhost: /, read_priv: .*}", "line 2", "configure is not set"),
+        ("rabbitmq_users:\n- {user: a, password: b}", "line 2", "role's or chart's defaults"),
+        (OPERATOR.replace("shop", "/").replace("{name: login}\ndata", "{name: b}\ndata"), "line 11", "Secret 'login'"),
+        (OPERATOR.replace("shop", "/").replace("importCredentialsSecret", "b"), "line 11", "generated name"),
+        (JSON.replace("billing", "${USER}").replace("shop", "/"), "permissions[0]", "user is the placeholder"),
+        (TERRAFORM.replace('"user": "billing", "vhost": "shop"', '"vhost": "/"'), "resources[1]", "user is not set"),
+        ("user,vhost,configure,write,read,type\na,/,unknown,unknown,unknown,connection", "line 2", "incomplete"),
+    ],
+)
+def test_unresolved_entry_is_listed_and_fails_the_audit(text: str, place: str, reason: str, tmp_path: Path) -> None:
+    path, out = tmp_path / "file", io.StringIO()
+    path.write_text(text)
+    with pytest.raises(SystemExit, match="1"):
+        call_command("access", "findings", f"--definitions={path}", "--fail-on=critical", stdout=out)
+    assert any(place in line and reason in line for line in out.getvalue().splitlines()), out.getvalue()
+    with pytest.raises(SystemExit, match="2"):
+        call_command("access", "may", "a", "/", "queue.purge", "queue=a", f"--definitions={path}", stdout=out)
+
+
+def test_only_the_answers_that_depend_on_an_unresolved_entry_are_undecidable() -> None:
+    file = read_permission_file(
+        b"""
+- rabbitmq_user: user=courier vhost=depot read_priv=.*
+- rabbitmq_user: {user: ops, tags: administrator}
+- rabbitmq_user: {user: "{{ item }}", vhost: depot, read_priv: ^parcels}
+"""
+    )
+    access = build_access_index(file.definitions)
+    questions = [Question(*who.split(), "queue.purge", "a") for who in ("courier depot", "scanner depot", "ops /")]
+    assert [file.qualify(one, decide_access(access, one)).allowed for one in questions] == [True, None, False]
+    assert access.users["ops"].tag_list == ("administrator",)
+
+
+@all_cases(
+    ("pattern", "code"),
+    [
+        *((one, "matches_nothing") for one in (".*,", "^orders$,", r"^invoices\.")),
+        *((one, None) for one in ("^$", "(?!)", "^orders$", r"^a\.x$", r"^amq\.gen-", r"^amq\.default$")),
+        ("/^orders/", "mistyped"),
+    ],
+)
+def test_pattern_that_matches_nothing_is_a_notice_that_never_fails(
+    pattern: str, code: str | None, tmp_path: Path
+) -> None:
+    path, out = tmp_path / "definitions.json", io.StringIO()
+    definitions = DEFINITIONS | {"permissions": [ROW | {"write": "", "read": pattern}]}
+    arguments = ("access", "findings", f"--definitions={path}", "--json")
+    path.write_text(json.dumps(definitions))
+    call_command(*arguments, stdout=out)
+    assert "matches_nothing" not in out.getvalue()
+    path.write_text(json.dumps(definitions | {"queues": [{"name": "orders", "vhost": "shop"}]}))
+    call_command(*arguments, *(() if code == "mistyped" else ["--fail-on=notice"]), stdout=(out := io.StringIO()))
+    assert [json.loads(line)["code"] for line in out.getvalue().splitlines()] == ([code] if code else [])
+
+
 @given(
     st.recursive(
         st.none() | st.booleans() | st.sampled_from(["a", "User", "/", 1]),
         lambda inner: (
             st.lists(inner, max_size=3)
-            | st.dictionaries(st.sampled_from([*SECTIONS, *ROW, "name", "kind", "tags", "<<", "rabbit_version"]), inner)
+            | st.dictionaries(
+                st.sampled_from(
+                    [*SECTIONS, *ROW, "name", "kind", "spec", "rabbitmq_user", "tags", "<<", "rabbit_version"]
+                ),
+                inner,
+            )
         ),
     )
 )
 def test_any_document_is_read_or_refused(document: object) -> None:
     try:
-        vhosts = read_permission_file(json.dumps(document).encode()).definitions.vhosts
+        file = read_permission_file(json.dumps(document).encode())
     except FileError:
         return
-    assert vhosts
+    assert file.definitions.vhosts or file.unresolved
 
 
 def test_command_audits_a_list_without_a_vhost(tmp_path: Path) -> None:

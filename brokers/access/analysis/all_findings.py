@@ -14,6 +14,7 @@ from typing import Final
 from brokers.access.analysis.expression_matches import is_simple_regex
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.levels import PERMISSIONS
+from brokers.access.analysis.unmatched_patterns import find_unmatched_patterns
 from brokers.access.queue_facts import QueueFacts, load_queue_facts
 from brokers.access.queue_findings import drop_covered_findings
 from brokers.access.revert_findings import iter_revert_findings
@@ -60,7 +61,7 @@ def merge_overlapping_usage_findings(index: PermissionIndex, findings: list[Acce
         else one
         for one in findings
     ]
-    return sorted([*findings, *per_vhost], key=_get_sort_key)
+    return sorted([*findings, *per_vhost, *find_unmatched_patterns(index, findings)], key=_get_sort_key)
 
 
 def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:

@@ -1,109 +1,75 @@
-"""Finds permissions in JSON and YAML documents.
+"""Passes each part of a JSON or YAML document to the reader of its format.
 
-Entries are recognized by their fields at any depth, so API responses, Kubernetes resources, Helm values, Ansible tasks
-and Terraform state need almost no code of their own.
+Whatever looks like a permission but belongs to no reader is listed as unresolved, so nothing is skipped silently.
 """
 
 from __future__ import annotations
 
 import base64
 import re
-from collections import defaultdict
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final
 
+from brokers.access.files.ansible import AnsibleReader
+from brokers.access.files.contents import PLACEHOLDER, Contents, Unresolved
+from brokers.access.files.definitions import is_definitions, read_definitions
+from brokers.access.files.kubernetes import KubernetesReader
+from brokers.access.files.lists import ListReader, looks_like_permission
+from brokers.access.files.nodes import Node
+from brokers.access.files.terraform import is_terraform, read_terraform
 from brokers.core.text_encoding import FileError, decode_text, parse_json
-from brokers.rabbitmq.permissions.findings import PERMISSIONS
 
-UNNAMED: Final = "(unnamed)"
-SECTIONS: Final = ("users", "vhosts", "permissions", "topic_permissions", "exchanges", "queues", "bindings")
 RENDER_FIRST: Final = "Render it first, for example with `helm template`, and check the output."
-_TEMPLATE: Final = re.compile(r"\{\{|\{%|\$\{")
 # `ewo`, `eyJ` and so on are the start of a JSON object in base64. A byte order mark is `77u/`.
 _BASE64: Final = re.compile(r"(?:e[w-z]|77u/)[A-Za-z0-9+/\s]{40,}=*\s*")
-# These hold an object's own fields.
-_WRAPPERS: Final = frozenset({"spec", "values", "instances", "attributes"})
-# kubectl and Terraform keep older copies of an object in these.
-_COPIES: Final = frozenset({"metadata", "status", "prior_state", "resource_changes", "resource_drift", "configuration"})
-_KIND: Final = re.compile(r"(?:^|[._])(user|vhost|queue|exchange)s?$")
+# kubectl keeps older copies of a resource in these.
+_COPIES: Final = frozenset({"metadata", "status"})
+_PERMISSION_KEY: Final = re.compile(r"(?:configure|write|read)_(?:priv|permission)s?|perms|rabbitmq_user_permissions")
+_PERMISSION_TEXT: Final = re.compile(
+    r"\b(?:(?:set|clear)_(?:topic_)?permissions|set_user_tags|declare permissions?|configure_priv)\b"
+    r"|/api/(?:topic-permissions|permissions|users)/|[\"']?\bconfigure[\"']?\s*:\s*[\"'.^]"
+)
 
 
-class _Place(NamedTuple):
-    """What a value inherits from the objects around it. `kind` says what a `name` field names."""
+class DocumentReader:
+    """Raises FileError."""
 
-    kind: str = ""
-    user: str = UNNAMED
-    vhost: str = UNNAMED
+    def __init__(self) -> None:
+        self.contents = Contents()
+        self._ansible = AnsibleReader(self.contents)
+        self._kubernetes = KubernetesReader(self.contents)
+        self._lists = ListReader(self.contents)
+        self._strays: list[Node] = []
 
-
-@dataclass
-class PermissionFinder:
-    """Collects definitions, and the entries that stand outside of definitions. Raises FileError."""
-
-    # YAML aliases can expand a few lines into millions of values.
-    steps_left: int
-    definitions: list[Mapping[str, Any]] = field(default_factory=list)
-    entries: defaultdict[str, list[dict[str, str]]] = field(default_factory=lambda: defaultdict(list))
-    tags: dict[str, Any] = field(default_factory=dict)
-
-    def search(self, value: Any, place: _Place | None = None) -> None:
-        place = place or _Place()
-        self.steps_left -= 1
-        if self.steps_left < 0:
-            raise FileError("The file's aliases (*name) expand to too much data. Use fewer aliases.")
-        if isinstance(value, list):
-            for item in value:
-                self.search(item, place)
-        elif isinstance(value, dict):
-            self._search_mapping(self._merge(value), place)
-        elif isinstance(value, str):
-            self._search_embedded_file(value)
-
-    def _merge(self, fields: dict[str, Any]) -> dict[str, Any]:
-        bases = fields.get("<<", [])
-        merged = {name: value for name, value in fields.items() if name != "<<"}
-        for base in bases if isinstance(bases, list) else [bases]:
-            self.search(None)
-            merged = (self._merge(base) if isinstance(base, dict) else {}) | merged
-        return merged
-
-    def _search_mapping(self, fields: dict[str, Any], place: _Place) -> None:
-        if _is_definitions(fields):
-            self.definitions.append(fields)
+    def read(self, node: Node) -> None:
+        if self._lists.read_list(node):
             return
-        # Ansible deletes the first, and the second is an edit in one of Warren's plans.
-        if fields.get("state") == "absent" or "operation" in fields:
-            return
-        place = _enter(fields, place)
-        if place.kind == "user" and place.user != UNNAMED and isinstance(fields.get("tags"), str | list):
-            self.tags.setdefault(place.user, fields["tags"])
-        if place.kind in {"queue", "exchange"} and "mode" not in fields and (name := _get_text(fields, "name")):
-            self.entries[f"{place.kind}s"].append({"name": name, "vhost": place.vhost})
-        self._read_entry(fields, place)
-        for key, value in fields.items():
-            if key not in _COPIES:
-                # Ansible's module defaults to the vhost `/`.
-                vhost = "/" if place.vhost == UNNAMED and key.endswith("rabbitmq_user") else place.vhost
-                self.search(value, _Place(place.kind if key in _WRAPPERS else _get_kind(key), place.user, vhost))
+        if isinstance(node.value, str):
+            self._read_text(node)
+        elif is_definitions(node):
+            read_definitions(node, self.contents)
+        elif is_terraform(node):
+            for attributes in read_terraform(node, self.contents):
+                self.read(attributes)
+        elif not (self._kubernetes.read(node) or self._ansible.read(node) or self._lists.read_row(node)):
+            if looks_like_permission(node) or any(map(_PERMISSION_KEY.fullmatch, node.fields)):
+                self._strays.append(node)
+            for child in node.iter_children():
+                if child.key not in _COPIES:
+                    self.read(child)
 
-    def _read_entry(self, fields: Mapping[str, Any], place: _Place) -> None:
-        values = {name: fields.get(name, fields.get(f"{name}_priv")) for name in PERMISSIONS}
-        patterns = {name: text for name, text in values.items() if isinstance(text, str)}
-        is_topic = "configure" not in patterns and "exchange" in fields
-        if not patterns or (place.user == UNNAMED and len(patterns) + is_topic < len(PERMISSIONS)):
-            return
-        if wrong := next((name for name, value in values.items() if value is not None and name not in patterns), ""):
-            raise FileError(f"Invalid permissions of {place.user}, {wrong}: Enter text.")
-        if any(_TEMPLATE.search(text) for text in patterns.values()):
-            raise FileError(f"The file is a template: a permission pattern has a placeholder. {RENDER_FIRST}")
-        entry = dict.fromkeys(PERMISSIONS, "") | patterns | {"user": place.user, "vhost": place.vhost}
-        if is_topic:
-            entry["exchange"] = _get_text(fields, "exchange")
-        self.entries["topic_permissions" if is_topic else "permissions"].append(entry)
+    def finish(self) -> list[Unresolved]:
+        """Return the places that look like permissions, but that no reader understood."""
+        self._kubernetes.finish()
+        self._lists.finish()
+        return [
+            Unresolved(one.place, "this looks like a permission, in a form that Warren doesn't read")
+            for one in self._strays
+            if id(one.value) not in self.contents.claimed and not getattr(one.value, "is_base", False)
+        ]
 
-    def _search_embedded_file(self, text: str) -> None:
-        self.steps_left -= len(text) // 10
+    def _read_text(self, node: Node) -> None:
+        text = node.text
+        node.budget.spend(len(text) // 10)
         if _BASE64.fullmatch(text):
             try:
                 text = decode_text(base64.b64decode(text))
@@ -112,44 +78,9 @@ class PermissionFinder:
                 return
         if text.lstrip().startswith("{") and re.search(r'"(?:topic_)?permissions"\s*:\s*\[', text):
             try:
-                self.search(parse_json(text))
+                self.read(node.embed(parse_json(text)))
             except FileError as error:
-                advice = f" The file is a template. {RENDER_FIRST}" if _TEMPLATE.search(text) else ""
+                advice = f" The file is a template. {RENDER_FIRST}" if PLACEHOLDER.search(text) else ""
                 raise FileError(f"In the embedded definitions: {error}{advice}") from None
-
-
-def _is_definitions(fields: Mapping[str, Any]) -> bool:
-    if "rabbit_version" in fields or "rabbitmq_version" in fields:
-        # Ansible roles have a variable with the second name.
-        return any(name in fields for name in SECTIONS)
-    vhosts, permissions = fields.get("vhosts"), fields.get("permissions")
-    if not all(isinstance(one, dict) for one in (vhosts if isinstance(vhosts, list) else ())):
-        return False
-    if isinstance(permissions, list) and permissions:
-        return bool(vhosts) or all(isinstance(one, dict) and {"user", "vhost"} <= one.keys() for one in permissions)
-    # Helm charts nest the permissions in their users or vhosts.
-    users = fields.get("users")
-    owners = [*vhosts, *(users if isinstance(users, list) else ())] if isinstance(vhosts, list) and vhosts else []
-    return bool(owners) and not any(isinstance(one, dict) and one.keys() & {"permissions", "read"} for one in owners)
-
-
-def _enter(fields: Mapping[str, Any], outer: _Place) -> _Place:
-    # Kubernetes has `kind`, and Terraform `type`.
-    kind = _get_kind(_get_text(fields, "kind") or _get_text(fields, "type")) or outer.kind
-    names = {kind: _get_text(fields, "name")}
-    if "kind" in fields or "mode" in fields:
-        # The topology operator names a user after its resource, and Terraform's `name` is only a label.
-        names = {"user": _get_text(fields.get("metadata"), "name")} if kind == "user" else {}
-    user = _get_text(fields, "user") or _get_text(fields, "username") or _get_text(fields.get("userReference"), "name")
-    vhost = _get_text(fields, "vhost") or names.get("vhost") or ("/" if "kind" in fields and kind else outer.vhost)
-    return _Place(kind, user or names.get("user") or outer.user, vhost)
-
-
-def _get_kind(key: str) -> str:
-    match = _KIND.search(key.lower())
-    return match[1] if match else ""
-
-
-def _get_text(fields: object, name: str) -> str:
-    value = fields.get(name) if isinstance(fields, dict) else None
-    return value if isinstance(value, str) else ""
+        elif _PERMISSION_TEXT.search(text):
+            self._strays.append(node)

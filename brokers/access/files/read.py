@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-import msgspec
 import yaml
 
-from brokers.access.files.documents import RENDER_FIRST, SECTIONS, UNNAMED, PermissionFinder
+from brokers.access.files.contents import UNNAMED, Contents, FileUser, Unresolved
+from brokers.access.files.definitions import SECTIONS
+from brokers.access.files.documents import RENDER_FIRST, DocumentReader
+from brokers.access.files.nodes import Budget, Node, parse_yaml
 from brokers.access.files.tables import read_table
-from brokers.core.text.field_errors import describe_msgspec_error
 from brokers.core.text.yaml_errors import locate_yaml_error, replace_no_break_spaces
 from brokers.core.text_encoding import FileError, decode_text, format_line_and_column, parse_json
 from brokers.core.units.plurals import format_count_with_noun
+from brokers.rabbitmq.permissions.decision import AccessDecision
 from brokers.rabbitmq.permissions.model import Definitions, PermissionRow, TopicRow, User, Vhost
+from brokers.rabbitmq.permissions.question import Question
 
 LARGEST: Final = 200_000_000
 _LARGEST_YAML: Final = 4_000_000
@@ -24,7 +26,7 @@ _EXPORT: Final = "Export the whole broker with `rabbitmqctl export_definitions`,
 # Files without readable permissions. The first match counts.
 _OTHER_FILES: Final = (
     (
-        r'^[ \t]*resource\s+"rabbitmq_',
+        r'^[ \t]*(?:resource|data|module|provider|variable)\s+"[\w-]+"',
         "This is Terraform source, which may use variables. Check the output of `terraform show -json PLAN` instead.",
     ),
     (r"^kind: *SealedSecret|^sops:|\A\$ANSIBLE_VAULT", "The file is encrypted. Decrypt it first."),
@@ -45,13 +47,6 @@ _OTHER_FILES: Final = (
 )
 
 
-class FileUser(User, frozen=True):
-    """A user in a definitions file. Warren only checks whether the password fields are set."""
-
-    password: Any = None
-    password_hash: Any = None
-
-
 @dataclass(frozen=True, slots=True)
 class PermissionFile:
     """The permissions in a file.
@@ -59,52 +54,65 @@ class PermissionFile:
     - `definitions`: also has the users and vhosts that a list of permissions only mentions.
     - `users`: the users that the file defines completely.
     - `note`: what was read, unless the file has a whole broker's definitions.
+    - `unresolved`: the entries that were not fully understood.
     """
 
     definitions: Definitions
     users: tuple[FileUser, ...]
     note: str
+    unresolved: tuple[Unresolved, ...] = ()
 
     @property
     def has_unnamed_entries(self) -> bool:
         return any(UNNAMED in {row.user, row.vhost} for row in _list_rows(self.definitions))
 
+    def qualify(self, question: Question, decision: AccessDecision) -> AccessDecision:
+        """Make a decision undecidable if it depends on an unresolved entry. A named user's grant stands."""
+        users = {question.user} if decision.allowed else {question.user, None}
+        entries = [one for one in self.unresolved if one.grants and one.user in users]
+        entry = next((one for one in entries if one.vhost in {question.vhost, None}), None)
+        if entry is None:
+            return decision
+        return AccessDecision(None, (f"This depends on the unresolved entry at {entry.place}: {entry.reason}.",))
+
 
 def read_permission_file(data: bytes) -> PermissionFile:
-    """Read definitions, a table, or any JSON or YAML document that contains permissions. Raises FileError."""
+    """Read definitions, a table, or a JSON or YAML document in one of the known formats. Raises FileError."""
     if len(data) > LARGEST:
         raise FileError(f"The file is larger than {LARGEST // 1_000_000} MB.")
     text = decode_text(data)
-    finder = PermissionFinder(steps_left=50_000 + 4 * len(text))
+    reader, budget = DocumentReader(), Budget(text)
+    contents = reader.contents
     try:
-        finder.search(_parse_or_identify(text))
+        rows = read_table(text, contents)
+        reader.read(Node(_parse_or_identify(text, budget) if rows is None else rows, budget))
+        strays = reader.finish()
     except RecursionError:
         raise FileError("The file is nested too deeply.") from None
-    broker_wide = [one for one in finder.definitions if not _is_vhost_export(one)]
-    if broker_wide or finder.entries.keys() & {"permissions", "topic_permissions"}:
-        return _build_file(broker_wide, finder)
-    if finder.definitions and not any(one.get("users") for one in finder.definitions):
+    broker_wide = [one for one in contents.definitions if one.vhosts or _list_rows(one)]
+    if broker_wide or contents.rows or contents.topics or any(one.grants for one in contents.unresolved):
+        contents.unresolved += strays
+        return _build_file(contents)
+    if contents.definitions and not contents.users:
         raise FileError(f"This is the export of one vhost, which has no users or permissions. {_EXPORT}")
-    raise FileError(_identify_file(text) or f"The file has no vhosts or permissions. {_EXPORT}")
+    unread = strays and f"Warren doesn't read permissions in the form at {strays[0].place}. {_EXPORT}"
+    raise FileError(_identify_file(text) or unread or f"The file has no vhosts or permissions. {_EXPORT}")
 
 
-def _parse_or_identify(text: str) -> Any:
-    if (rows := read_table(text)) is not None:
-        return rows
+def _parse_or_identify(text: str, budget: Budget) -> Any:
     try:
-        return _parse(text)
+        return _parse(text, budget)
     except FileError as error:
         raise FileError(_identify_file(text) or str(error)) from None
 
 
-def _parse(text: str) -> Any:
+def _parse(text: str, budget: Budget) -> Any:
     if not text.strip() or re.match(r"\s*+(?:(?://|```).*+\s*+)*+[{\[]", text):
         return parse_json(text)
     if len(text) > _LARGEST_YAML:
         raise FileError(f"Only JSON files and tables can be larger than {_LARGEST_YAML // 1_000_000} MB.")
     try:
-        # This loader builds only text, lists and mappings, and ignores tags such as Ansible's !vault.
-        return list(yaml.load_all(replace_no_break_spaces(text), yaml.BaseLoader))
+        return parse_yaml(replace_no_break_spaces(text), budget)
     except (yaml.MarkedYAMLError, yaml.reader.ReaderError) as error:
         position, cause = locate_yaml_error(text, error)
         raise FileError(f"Invalid YAML at {format_line_and_column(text, position)}: {cause}.") from None
@@ -114,52 +122,30 @@ def _identify_file(text: str) -> str:
     return next((what for sign, what in _OTHER_FILES if re.search(sign, text[:100_000], re.MULTILINE)), "")
 
 
-def _is_vhost_export(document: Mapping[str, Any]) -> bool:
-    return not any(document.get(name) for name in ("vhosts", "permissions", "topic_permissions"))
-
-
-def _build_file(documents: list[Mapping[str, Any]], finder: PermissionFinder) -> PermissionFile:
-    if named := [one for one in finder.entries["permissions"] if {one["user"], one["vhost"]} != {UNNAMED}]:
-        # The others are YAML anchors, which only the named entries use.
-        finder.entries["permissions"] = named
-    *parts, loose = (_convert(one, Definitions) for one in (*documents, finder.entries))
-    sections = {name: [item for part in (*parts, loose) for item in getattr(part, name)] for name in SECTIONS}
-    _reject_conflicts(loose)
+def _build_file(contents: Contents) -> PermissionFile:
+    rows, topics = tuple(contents.rows.values()), tuple(contents.topics.values())
+    single = Definitions((), (), rows, topics, tuple(contents.exchanges), tuple(contents.queues))
+    parts = (*contents.definitions, single)
+    sections = {name: [item for part in parts for item in getattr(part, name)] for name in SECTIONS}
+    every_row = [row for part in parts for row in _list_rows(part)]
     # The default vhost exists on every broker, and a list of permissions only mentions its users and vhosts.
-    rows = [row for part in (*parts, loose) for row in _list_rows(part)]
-    mentioned = {row.vhost for row in (_list_rows(loose) if sections["vhosts"] else rows)}
-    is_partial = bool(_list_rows(loose) or mentioned - {"/"})
-    sections["vhosts"] += map(Vhost, sorted(mentioned - {vhost.name for vhost in sections["vhosts"]}))
-    users = {row.user for row in loose.permissions} - {user.name for user in sections["users"]}
-    sections["users"] += (User(name, finder.tags.get(name, ())) for name in sorted(users))
+    is_whole = not contents.unresolved
+    vhosts = {row.vhost for row in (_list_rows(single) if sections["vhosts"] and is_whole else every_row)}
+    users = {row.user for row in (rows if sections["users"] and is_whole else every_row)}
+    users |= {name for name, tags in contents.tags.items() if tags}
+    sections["vhosts"] += map(Vhost, sorted(vhosts - {vhost.name for vhost in sections["vhosts"]}))
+    users -= {user.name for user in sections["users"]}
+    sections["users"] += (User(name, contents.tags.get(name, ())) for name in sorted(users))
     definitions = Definitions(
-        **{name: tuple(items) for name, items in sections.items()},
-        rabbitmq_version=next((part.rabbitmq_version for part in parts), ""),
+        **{name: tuple(items) for name, items in sections.items()}, rabbitmq_version=parts[0].rabbitmq_version
     )
-    defined = tuple(user for one in documents for user in _convert(one.get("users", ()), tuple[FileUser, ...]))
-    return PermissionFile(definitions, defined, _describe_gaps(definitions) if is_partial else "")
-
-
-def _convert(value: Any, shape: Any) -> Any:
-    try:
-        # YAML's true and false arrive as text.
-        return msgspec.convert(value, shape, strict=False)
-    except msgspec.ValidationError as error:
-        raise FileError(f"Invalid definitions: {describe_msgspec_error(error)}") from None
+    is_partial = rows or topics or vhosts - {"/"} or contents.unresolved
+    note = " ".join((_describe_gaps(definitions), *sorted(contents.assumptions))) if is_partial else ""
+    return PermissionFile(definitions, tuple(contents.users), note, tuple(dict.fromkeys(contents.unresolved)))
 
 
 def _list_rows(definitions: Definitions) -> list[PermissionRow | TopicRow]:
     return [*definitions.permissions, *definitions.topic_permissions]
-
-
-def _reject_conflicts(definitions: Definitions) -> None:
-    seen: dict[tuple[str, str], PermissionRow] = {}
-    for row in definitions.permissions:
-        if seen.setdefault((row.user, row.vhost), row) != row:
-            raise FileError(
-                f"The file has different permissions for the same user and vhost: {row.user} in {row.vhost}. "
-                "Check each of them in a separate file."
-            )
 
 
 def _describe_gaps(definitions: Definitions) -> str:

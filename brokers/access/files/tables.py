@@ -7,6 +7,8 @@ import re
 from itertools import pairwise
 from typing import Final
 
+from brokers.access.files.contents import Contents, Unresolved
+from brokers.access.files.nodes import Fields
 from brokers.core.text_encoding import FileError
 
 _BANNER: Final = re.compile(r'Listing\s(topic\s)?permissions\s(?:for|in)\s(vhost|user)\s"(.*)"[\s.]*')
@@ -18,12 +20,12 @@ _FIRST_LINES: Final = 20
 _MIN_COLUMNS: Final = 4
 
 
-def read_table(text: str) -> list[dict[str, str]] | None:
+def read_table(text: str, contents: Contents) -> list[Fields] | None:
     """Return the rows of one or more tables, or None if the text isn't a table. Raises FileError."""
     first = re.split(r"\r\n?|\n", _remove_terminal_codes(text[:10_000]))[:_FIRST_LINES]
     if not any(_BANNER.fullmatch(line) or _read_header(line) for line in first):
         return None
-    rows: list[dict[str, str]] = []
+    rows: list[Fields] = []
     header, columns, shared = "", list[str](), dict[str, str]()
     for number, line in enumerate(re.split(r"\r\n?|\n", _remove_terminal_codes(text)), 1):
         if banner := _BANNER.fullmatch(line):
@@ -43,7 +45,17 @@ def read_table(text: str) -> list[dict[str, str]] | None:
                     f"Line {number} doesn't have the columns {', '.join(columns)}. Save the command's output "
                     "unchanged, or use rabbitmqctl's --formatter json."
                 )
-            rows.append(shared | {name: cell for name, cell in zip(columns, cells, strict=True) if name in _COLUMNS})
+            row = shared | dict(zip(columns, cells, strict=True))
+            # Warren's own export has these types, and both kinds of permissions in one table.
+            if row.get("type") in {"connection", "note"}:
+                unknown = (row.get("user") or None, row.get("vhost") or None)
+                contents.unresolved.append(Unresolved(f"line {number}", "the export is incomplete", *unknown))
+                continue
+            if row.get("topic_exchange"):
+                row["exchange"] = row["topic_exchange"]
+                row.pop("configure", None)
+            rows.append(Fields({name: cell for name, cell in row.items() if name in _COLUMNS}))
+            rows[-1].line = number
     return rows
 
 

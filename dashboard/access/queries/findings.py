@@ -33,6 +33,7 @@ WHY: Final[Mapping[str, str]] = {
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
     "half_anchored": "This expression can match more names than intended. Put parentheses around the alternatives.",
     "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
+    "matches_nothing": "Check the pattern for a typo, unless its queues and exchanges are declared later.",
     "mistyped": "RabbitMQ accepts any valid expression without a warning. The application only gets ACCESS_REFUSED.",
     "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
     "other_exchanges": (
@@ -66,6 +67,7 @@ TITLES: Final[Mapping[str, str]] = {
     "guest": "Default user",
     "half_anchored": "Partly anchored",
     "invalid": "Invalid expressions",
+    "matches_nothing": "Patterns that match nothing",
     "mistyped": "Mistyped patterns",
     "no_access": "Users without access",
     "other_exchanges": "Access to other exchanges",

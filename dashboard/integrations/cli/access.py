@@ -17,6 +17,8 @@ from dashboard.integrations.cli.output import CliError, Json, print_json, print_
 
 _BATCH_SIZE: Final = 500
 _DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
+# These findings fail, or don't, at any level of --fail-on.
+_FAILS: Final = {"unresolved": True, "matches_nothing": False}
 _FINDING_TEXT_FIELDS: Final = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix")
 
 
@@ -82,7 +84,7 @@ def _print_findings(transport: AccessTransport, options: Namespace) -> int:
     if options.fail_on is None:
         return 0
     failing = SEVERITIES[SEVERITIES.index(options.fail_on) :]
-    return int(any(finding["severity"] in failing for finding in findings))
+    return int(any(_FAILS.get(finding["code"], finding["severity"] in failing) for finding in findings))
 
 
 def _encode_finding(finding: Json) -> str:

@@ -75,11 +75,13 @@ class _LocalTransport:
     options: Namespace
 
     def check_permissions(self, questions: Iterable[Json]) -> Iterator[tuple[Json, Json]]:
-        access, live, _ = self._load_permissions()
+        access, live, file = self._load_permissions()
         external = list_external_auth_backends(self.broker.pk) if self.broker else ()
         for fields in questions:
             question = parse_access_question(fields)
             answer = live.annotate(question, decide_access_with_external_auth(access, question, external))
+            if file:
+                answer = file.qualify(question, answer)
             yield fields, {"allowed": answer.allowed, "why": " ".join(answer.why)}
 
     def list_findings(self) -> list[Json]:

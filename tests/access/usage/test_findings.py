@@ -48,7 +48,7 @@ def test_unused_permissions_are_reported_only_after_enough_observation():
         return {
             (one.code, one.user, one.vhost, one.permission, build_query_string_for_fix(index, one).partition("&")[0])
             for one in findings_of(index)
-            if one.code != "other_queues"
+            if one.code not in {"other_queues", "matches_nothing"}
         }
 
     cover(broker, days=31)

@@ -17,6 +17,7 @@ from brokers.access.analysis.fixes import (
     get_finding_key,
 )
 from brokers.access.analysis.index import PermissionIndex
+from brokers.access.analysis.unmatched_patterns import MATCHES_NOTHING
 from brokers.access.live import REVOKED_ACCESS, fetch_live_access
 from brokers.access.queue_findings import OVERREACH_CODES
 from brokers.core.nul_characters import replace_nul_characters
@@ -37,6 +38,7 @@ _TITLES = {
     "guest": "Default user exists",
     "half_anchored": "Permission is only partly anchored",
     "invalid": "Invalid permission expression",
+    "matches_nothing": "Permission matches nothing",
     "mistyped": "Mistyped permission",
     "no_access": "User has no access",
     "other_exchanges": "User can delete other applications’ exchanges",
@@ -66,7 +68,7 @@ def find_permission_problems(context: Context) -> Result:
     findings = merge_usage_findings(index, compute_all_security_findings(index))
     findings = fetch_live_access(broker, index.access).add_findings(findings)
     # Only so many problems are stored, and one per user and vhost must not crowd out the others.
-    findings.sort(key=lambda finding: finding.code in OVERREACH_CODES)
+    findings.sort(key=lambda finding: (finding.code == MATCHES_NOTHING, finding.code in OVERREACH_CODES))
     urls = {
         name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "close", "accept")
     }

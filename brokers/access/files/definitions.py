@@ -1,0 +1,67 @@
+"""Reads RabbitMQ's definitions format."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from brokers.access.files.contents import PLACEHOLDER, Contents, FileUser
+from brokers.access.files.nodes import Node
+from brokers.core.text.field_errors import describe_msgspec_error
+from brokers.core.text_encoding import FileError
+from brokers.rabbitmq.permissions.model import Definitions
+
+SECTIONS: Final = ("users", "vhosts", "permissions", "topic_permissions", "exchanges", "queues", "bindings")
+# The fields of each section that decide about access.
+_FIELDS: Final = {
+    "users": ("name", "tags"),
+    "vhosts": ("name",),
+    "permissions": ("user", "vhost", "configure", "write", "read"),
+    "topic_permissions": ("user", "vhost", "exchange", "write", "read"),
+}
+
+
+def is_definitions(node: Node) -> bool:
+    fields = node.fields
+    if "rabbit_version" in fields or "rabbitmq_version" in fields:
+        # Ansible roles have a variable with the second name.
+        return any(name in fields for name in SECTIONS)
+    vhosts, permissions = fields.get("vhosts"), fields.get("permissions")
+    if not all(isinstance(one, dict) for one in (vhosts if isinstance(vhosts, list) else ())):
+        return False
+    if isinstance(permissions, list) and permissions:
+        return bool(vhosts) or all(isinstance(one, dict) and {"user", "vhost"} <= one.keys() for one in permissions)
+    # Helm charts nest the permissions in their users or vhosts.
+    users = fields.get("users")
+    owners = [*vhosts, *(users if isinstance(users, list) else ())] if isinstance(vhosts, list) and vhosts else []
+    return bool(owners) and not any(isinstance(one, dict) and one.keys() & {"permissions", "read"} for one in owners)
+
+
+def read_definitions(node: Node, contents: Contents) -> None:
+    """An entry with a placeholder is left out of the definitions, and added as a single entry."""
+    fields = dict(node.fields)
+    if not any(fields.get(name) for name in ("vhosts", "permissions", "topic_permissions")):
+        # The export of one vhost doesn't say which vhost its queues are in.
+        fields = {"users": fields.get("users", ())}
+    _convert(fields, Definitions)
+    for section, names in _FIELDS.items():
+        fields[section] = []
+        for entry in node.get(section).iter_children():
+            values = {name: entry.fields.get(name) for name in names}
+            if not any(PLACEHOLDER.search(str(value)) for value in values.values()):
+                fields[section].append(entry.value)
+            elif section == "users":
+                contents.add_user(entry.place, values["name"], values["tags"])
+            elif section != "vhosts":
+                contents.add_permission(entry.place, values.pop("user"), values.pop("vhost"), values)
+    contents.definitions.append(_convert(fields, Definitions))
+    contents.users += _convert(fields["users"], tuple[FileUser, ...])
+
+
+def _convert(value: Any, shape: Any) -> Any:
+    try:
+        # YAML's true and false arrive as text.
+        return msgspec.convert(value, shape, strict=False)
+    except msgspec.ValidationError as error:
+        raise FileError(f"Invalid definitions: {describe_msgspec_error(error)}") from None
