@@ -90,6 +90,9 @@ class Entry(models.Model):
         """The user's permissions, their recorded usage and Warren's suggested change."""
         snapshot = msgspec.convert(self.snapshot_json, AccessSnapshot)
         suggestion = snapshot.suggestion
+        if "polling" in suggestion.limits:
+            # Warren 1.2 didn't store this field.
+            snapshot = replace(snapshot, unmeasured=tuple(snapshot.permissions))
         if not self.decision and suggestion.action == "narrow" and not suggestion.observed_ms:
             # Suggestions in stored format 4 don't cover error paths.
             return replace(snapshot, suggestion=replace(suggestion, is_tentative=True))

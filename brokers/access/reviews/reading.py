@@ -95,12 +95,20 @@ def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user:
             last_seen_ms=usage.last_seen_ms,
             clients=tuple(dict.fromkeys(filter(None, (one.name or one.library for one in usage.clients))))[:5],
             used=_group_usage_by_operation(evidence.uses),
+            unmeasured=_list_unmeasured_permissions(evidence),
         )
     sources = {
         str(source): DataSourceCoverage(coverage.first_ms, coverage.share, len(coverage.gaps))
         for source, coverage in read_coverage(broker.pk, since_ms, now_ms).items()
     }
     return ReviewData(now_ms, access.vhosts, snapshots, Coverage(access.rabbitmq, sources))
+
+
+def _list_unmeasured_permissions(evidence: ObservedActivity) -> tuple[str, ...]:
+    """Declarations require broker events, and publishes and gets also require channel metrics."""
+    if not evidence.listened_ms or evidence.other_protocols or evidence.is_truncated:
+        return PERMISSIONS
+    return () if evidence.saw_traffic or evidence.last_seen_ms is None else ("write", "read")
 
 
 def _group_usage_by_operation(uses: Iterable[ObservedOperation]) -> tuple[OperationUsage, ...]:

@@ -41,6 +41,8 @@ class AccessSnapshot(msgspec.Struct, frozen=True, omit_defaults=True):
     last_seen_ms: int | None = None
     clients: tuple[str, ...] = ()
     used: tuple[OperationUsage, ...] = ()
+    # The permissions whose use Warren couldn't have seen.
+    unmeasured: tuple[str, ...] = ()
 
 
 class DataSourceCoverage(msgspec.Struct, frozen=True):

@@ -112,6 +112,16 @@ class ChannelInfo(ApiStruct, frozen=True, kw_only=True):
         return self.message_stats if isinstance(self.message_stats, ChannelStats) else ChannelStats()
 
 
+class OutgoingLink(ApiStruct, frozen=True, kw_only=True):
+    queue_name: str = ""
+
+
+class SessionInfo(ApiStruct, frozen=True, kw_only=True):
+    """An AMQP 1.0 session. Each outgoing link is a consumer."""
+
+    outgoing_links: tuple[OutgoingLink, ...] = ()
+
+
 class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
     """A client connection in the management API."""
 

@@ -8,7 +8,7 @@ from itertools import count
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.management.base_client import BaseManagement
-from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
+from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo, SessionInfo
 from brokers.rabbitmq.management.cluster import AuthAttempts, DeprecatedFeature, HealthCheck, LimitsInfo, NodeDetail
 from brokers.rabbitmq.management.decoding import decode_list, decode_object
 from brokers.rabbitmq.management.links import FederationLinkInfo, ShovelInfo, ShovelParameter
@@ -274,7 +274,7 @@ class Management(BaseManagement):
     def list_connection_summaries(self) -> list[ConnectionInfo]:
         """Return all connections with only their user, client, host, state and start time."""
         columns = (
-            "name,vhost,user,state,protocol,peer_host,connected_at,user_provided_name,"
+            "name,vhost,user,state,protocol,peer_host,connected_at,user_provided_name,client_properties.client_id,"
             "client_properties.connection_name,client_properties.product,client_properties.client_api"
         )
         return self._fetch_list(["connections"], ConnectionInfo, {"columns": columns})
@@ -283,6 +283,13 @@ class Management(BaseManagement):
         """Return the names and vhosts of a user's connections, including those that the statistics don't list yet."""
         try:
             return self._fetch_list(["connections", "username", user], ConnectionInfo, tag="administrator")
+        except NotFoundError:
+            return []
+
+    def list_sessions(self, connection: str) -> list[SessionInfo]:
+        """Return an AMQP 1.0 connection's sessions. There are none if it has closed, or before RabbitMQ 4.1."""
+        try:
+            return self._fetch_list(["connections", connection, "sessions"], SessionInfo)
         except NotFoundError:
             return []
 
@@ -310,6 +317,9 @@ class Management(BaseManagement):
         Requires the rabbitmq_stream_management plugin.
         """
         return self._fetch_list(["stream", "publishers", vhost, name], StreamPublisher)
+
+    def list_all_stream_publishers(self) -> list[StreamPublisher]:
+        return self._fetch_list(["stream", "publishers"], StreamPublisher)
 
     def list_shovels(self) -> list[ShovelInfo]:
         """Return the running and failed shovels.

@@ -50,6 +50,7 @@ class StreamConsumer(ApiStruct, frozen=True, kw_only=True):
 class StreamPublisher(ApiStruct, frozen=True, kw_only=True):
     """A stream publisher and its message counts. `reference` is the name that RabbitMQ uses for deduplication."""
 
+    queue: QueueRef = QueueRef()
     reference: str | None = None
     connection_details: MaybeDict = None
     published: int | None = None

@@ -140,13 +140,14 @@ def close_review(actor: Actor, review: Review) -> None:
         lifecycle.refresh_review(review)
         index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
         findings = merge_usage_findings(index, compute_all_security_findings(index))
-        findings = fetch_live_access(broker, index.access).add_findings(findings)
+        live = fetch_live_access(broker, index.access)
+        findings = live.add_findings(findings)
         backends = list_external_auth_backends(broker.pk)
 
         def freeze(closed: Review) -> str:
             closed.members = encode_current_members(closed)
             closed.save(update_fields=["members"])
-            return encode_report(build_report(closed, index, findings, backends))
+            return encode_report(build_report(closed, index, findings, live, backends))
 
         lifecycle.close_review(review, actor.who, freeze)
         done.detail = f"Closed. The report’s SHA-256 is {compute_report_checksum(review)}."

@@ -107,8 +107,8 @@ class WhoAnswer(Schema):
     allowed: list[WhoItem]
     can_grant_themselves: list[str] = Field(description="Other RabbitMQ users with the administrator tag.")
     complete: bool = Field(
-        description="False if you can't list members, the broker has an external auth backend, or its connections "
-        "couldn't be read."
+        description="False if you can't list members, the broker has an external auth backend, or the access of a "
+        "connected user is unknown."
     )
     note: str
 
@@ -198,11 +198,12 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
         WhoItem(type=one.kind, name=one.account, token=one.token or None, certain=one.is_certain, why=one.why)
         for one in result.warren.principals or ()
     ]
+    has_unknown_connections = any(one.is_live and not one.sure for one in result.people or ())
     return WhoAnswer(
         at=format_timestamp(access.at_ms) or "",
         allowed=allowed,
         can_grant_themselves=[user.name for user in result.administrators],
-        complete=access.sees_members and not access.external and not result.unchecked,
+        complete=access.sees_members and not (access.external or result.unchecked or has_unknown_connections),
         note=" ".join(filter(None, (result.warren.note, result.note, result.unchecked))),
     )
 

@@ -95,7 +95,7 @@ class AllBrokersAccessResult:
 
     - `unread`: the brokers that couldn't be checked, each with the reason.
     - `objects`: the number of vhosts in which the queue or exchange was found.
-    - `note`: a warning if Warren's members are hidden from the viewer, or connections couldn't be read.
+    - `note`: a warning if Warren's members are hidden from the viewer, or other users may have access.
     """
 
     read: tuple[VisibleAccess, ...]
@@ -115,11 +115,6 @@ class AllBrokersAccessResult:
     def omitted_count(self) -> int:
         """The number of rows that don't fit on the page."""
         return max(0, len(self.lines) - _SHOWN)
-
-    @property
-    def external_backends(self) -> tuple[str, ...]:
-        """The external auth backends enabled on the brokers. They may grant access that this check can't see."""
-        return tuple(sorted({name for visible in self.read for name in visible.external}))
 
 
 def list_visible_brokers(rights: Rights) -> list[Broker]:
@@ -154,7 +149,7 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
             for line in _list_user_permissions(visible, user)
             if not only or line.vhost in {"", only}
         )
-        return AllBrokersAccessResult(tuple(read), tuple(unread), lines, note=_describe_unread_connections(read))
+        return AllBrokersAccessResult(tuple(read), tuple(unread), lines, note=_describe_caveats(read))
     places = [
         (visible, vhost)
         for visible in read
@@ -176,7 +171,7 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
             )
         )
     note = MEMBERS_HIDDEN if places and not user and not rights.is_global_admin else ""
-    note = f"{note} {_describe_unread_connections(visible for visible, _ in places)}".strip()
+    note = " ".join(dict.fromkeys(filter(None, (note, *_list_gaps(places, user, lines)))))
     similar = () if places else tuple(_suggest_similar_names(read, user, operation, name, only))
     return AllBrokersAccessResult(tuple(read), tuple(unread), lines, objects=len(places), similar=similar, note=note)
 
@@ -216,8 +211,20 @@ def _find_vhosts_with_object(visible: VisibleAccess, kind: str, name: str) -> li
     return list(dict.fromkeys((*defined, *consumed)))
 
 
-def _describe_unread_connections(read: Iterable[VisibleAccess]) -> str:
-    return " ".join(dict.fromkeys(f"{one.broker.name}: {one.live.note}" for one in read if one.live.note))
+def _describe_caveats(read: Iterable[VisibleAccess]) -> str:
+    return " ".join(dict.fromkeys(f"{one.broker.name}: {one.caveat}" for one in read if one.caveat))
+
+
+def _list_gaps(
+    places: Iterable[tuple[VisibleAccess, str]], user: str, lines: Iterable[AccessResultRow]
+) -> Iterator[str]:
+    allowed = (line for line in lines if line.kind == "rabbitmq_user" and line.may not in {"no", "gives"})
+    listed = {(line.broker.pk, line.vhost, line.user.name) for line in allowed}
+    for visible, vhost in places:
+        users = [user] if user else visible.index.by_vhost.get(vhost, ())
+        denied = (name for name in users if (visible.broker.pk, vhost, name) not in listed)
+        for gap in filter(None, (visible.live.describe_gaps(vhost, denied), visible.backend_note)):
+            yield f"{visible.broker.name}: {gap}"
 
 
 def _list_user_permissions(visible: VisibleAccess, user: str) -> Iterator[AccessResultRow]:

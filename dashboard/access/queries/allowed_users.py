@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 import msgspec
@@ -45,6 +45,13 @@ def list_allowed_users(index: PermissionIndex, live: LiveAccess, question: Quest
             user, why = access.users.get(name) or User(name), render_quoted_text_as_code(" ".join(answer.why))
             allowed.append(AllowedUser(user, why, sure=answer.allowed is True, is_live=connected is not None))
     return tuple(allowed)
+
+
+def describe_unlisted_connections(
+    index: PermissionIndex, live: LiveAccess, vhost: str, allowed: Iterable[AllowedUser]
+) -> str:
+    """Return why users other than `allowed` may have access on their open connections, or ""."""
+    return live.describe_gaps(vhost, index.by_vhost.get(vhost, {}).keys() - {one.user.name for one in allowed})
 
 
 def list_admins_who_can_self_grant(index: PermissionIndex, question: Question) -> tuple[User, ...]:

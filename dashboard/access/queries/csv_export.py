@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from brokers.access.live import LiveClient
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
 from dashboard.access.queries.findings import WHY
@@ -36,21 +37,28 @@ def generate_access_csv(visible: VisibleAccess, table: Table) -> Iterator[str]:
 
 
 def build_permissions_table(
-    visible: VisibleAccess, rows: Iterable[PermissionRow], topics: Iterable[TopicRow] = ()
+    visible: VisibleAccess,
+    rows: Iterable[PermissionRow],
+    topics: Iterable[TopicRow] = (),
+    clients: Iterable[LiveClient] = (),
 ) -> Table:
-    """Return a table of vhost permissions followed by topic permissions."""
+    """Return a table of vhost permissions, topic permissions, and the connected users that they don't explain."""
     users = visible.index.access.users
 
-    def format_tags(name: str) -> str:
-        return " ".join(users[name].tag_list) if name in users else ""
+    def identify(row: PermissionRow | TopicRow | LiveClient) -> tuple[str, str, str]:
+        return row.user, " ".join(users[row.user].tag_list) if row.user in users else "", row.vhost
 
     def generate_rows() -> Iterator[Sequence[str]]:
         for row in rows:
-            yield row.user, format_tags(row.user), row.vhost, "", row.configure, row.write, row.read
+            yield *identify(row), "", row.configure, row.write, row.read, "permission", ""
         for topic in topics:
-            yield topic.user, format_tags(topic.user), topic.vhost, topic.exchange, "", topic.write, topic.read
+            yield *identify(topic), topic.exchange, "", topic.write, topic.read, "permission", ""
+        for client in clients:
+            yield *identify(client), "", *["unknown"] * 3, "connection", client.summary
+        if visible.caveat:
+            yield *[""] * 7, "note", visible.caveat
 
-    return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), generate_rows()
+    return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read", "type", "note"), generate_rows()
 
 
 def build_object_access_table(

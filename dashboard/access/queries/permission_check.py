@@ -15,6 +15,7 @@ from brokers.rabbitmq.permissions.model import AccessIndex, User
 from brokers.rabbitmq.permissions.question import OPERATIONS, Question, QuestionError, parse_access_question
 from dashboard.access.queries.allowed_users import (
     AllowedUser,
+    describe_unlisted_connections,
     find_vhosts_containing_named_objects,
     list_admins_who_can_self_grant,
     list_allowed_users,
@@ -128,7 +129,7 @@ class PermissionCheckResult:
     - `absent`: a warning if the queue or exchange doesn't exist.
     - `vhosts`: the vhosts to choose from, if several contain the queue or exchange.
     - `live`: what the named user can still do on its open connections.
-    - `unchecked`: a warning if the open connections couldn't be read.
+    - `unchecked`: a warning if other users may have access on their open connections.
     """
 
     question: Question | None
@@ -219,19 +220,22 @@ def run_permission_check(visible: VisibleAccess, params: Mapping[str, str]) -> P
         reply = _check_single_user(visible, question)
         if reply.verdict is not CheckOutcome.YES and (live := visible.live.decide(question)):
             reply = replace(reply, live=render_quoted_text_as_code(" ".join(live.why)))
+        elif reply.verdict is not CheckOutcome.YES:
+            reply = replace(reply, unchecked=visible.live.describe_gaps(question.vhost, [question.user]))
     elif question.vhost not in access.vhosts:
         return PermissionCheckResult(None, problem=f"There is no vhost {question.vhost!r}.")
     else:
         able = list_admins_who_can_self_grant(visible.index, question)
+        people = list_allowed_users(visible.index, visible.live, question)
         reply = PermissionCheckResult(
             question,
-            people=list_allowed_users(visible.index, visible.live, question),
+            people=people,
+            unchecked=describe_unlisted_connections(visible.index, visible.live, question.vhost, people),
             administrators=able,
             warren=check_access_through_warren(visible, {question.operation.rpartition(".")[2]: question}),
-            note=_describe_external_backends(visible),
+            note=f"{_describe_external_backends(visible)} {visible.backend_note}".strip(),
         )
-    unchecked = "" if reply.verdict is CheckOutcome.YES else visible.live.note
-    return replace(reply, unchecked=unchecked, absent=_describe_missing_object(visible, question))
+    return replace(reply, absent=_describe_missing_object(visible, question))
 
 
 def decide_access_with_external_auth(
@@ -310,6 +314,8 @@ def _check_single_user(visible: VisibleAccess, question: Question) -> Permission
         return PermissionCheckResult(question, verdict, (Reason("open", render_quoted_text_as_code(other)),))
     some = check_routing_key_restriction(visible.index, question)
     decision = some or decide_access_with_external_auth(access, question, (), sees_all_vhosts=sees_all_vhosts)
+    if decision.allowed is False and visible.live.is_external(question):
+        decision = replace(decision, allowed=None)
     steps = []
     enters = decide_access(access, Question(user=question.user, vhost=question.vhost, operation="connect"))
     if question.operation != "connect" and enters.allowed:

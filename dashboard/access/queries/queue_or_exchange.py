@@ -72,12 +72,14 @@ class ObjectAccess:
 
     - `others`: the number of users who have permissions in the vhost, but not on this queue or exchange.
     - `administrators`: the administrators who have no access but could grant it to themselves.
+    - `gaps`: why a denied user may have access on its open connections.
     """
 
     headings: Sequence[str]
     people: Sequence[UserAccessRow]
     others: int
     administrators: Sequence[User] = ()
+    gaps: str = ""
 
     @property
     def allowed_user_count(self) -> int:
@@ -90,6 +92,7 @@ def compute_user_access_to_object(
 ) -> ObjectAccess:
     """Return each user's access to a queue or exchange, whether or not the object exists."""
     people, users = [], index.by_vhost.get(vhost, {})
+    denied = []
     for user in sorted({*users, *live.list_users(vhost)}, key=natural_sort_key):
         may = [
             _decide_with_open_connections(index, live, {"user": user, "vhost": vhost, kind: name, **fields})
@@ -97,10 +100,13 @@ def compute_user_access_to_object(
         ]
         if any(answer.mark != "no" for answer in may):
             people.append(UserAccessRow(index.access.users.get(user) or User(user), may))
+        if any(answer.mark == "no" for answer in may):
+            denied.append(user)
     listed = {person.user.name for person in people}
     others = (account for account in index.access.users.values() if account.name not in listed)
     able = [account for account in others if "administrator" in account.tag_list]
-    return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users.keys() - listed), able)
+    headings = [heading for heading, _ in _HEADINGS[kind]]
+    return ObjectAccess(headings, people, len(users.keys() - listed), able, live.describe_gaps(vhost, denied))
 
 
 def compute_warren_access_to_object(visible: VisibleAccess, vhost: str, kind: str, name: str) -> WarrenAccess:

@@ -8,7 +8,7 @@ from functools import cached_property
 
 from brokers.access.analysis.index import PermissionIndex, restrict_to_vhosts
 from brokers.access.auth_backends import list_external_auth_backends
-from brokers.access.live import LiveAccess
+from brokers.access.live import LiveAccess, format_users
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.access.queries.live_cache import get_cached_live_access
@@ -40,6 +40,21 @@ class VisibleAccess:
         """The open connections that permissions don't explain. The first use may query the broker."""
         live = get_cached_live_access(self.broker, self.index.part_of or self.index)
         return live if self.index.has_all_vhosts else live.restrict_to_vhosts(self.index.access.vhosts)
+
+    def describe_unlisted_users(self, vhost: str = "") -> str:
+        """Return which users with access a list of permissions leaves out, or "" if it is complete."""
+        users = format_users(one.user for one in self.live.list_vhost_clients(vhost) if one.is_external)
+        return f"Connected with unknown access: {users}. {self.caveat}".strip() if users else self.caveat
+
+    @property
+    def caveat(self) -> str:
+        """Why users with access may be in neither the permissions nor the connections, or ""."""
+        return f"{self.live.note} {self.backend_note}".strip()
+
+    @property
+    def backend_note(self) -> str:
+        backends = " or ".join(self.external)
+        return backends and f"Users who sign in with {backends} are known only while they are connected."
 
     @property
     def closable_vhosts(self) -> set[str]:

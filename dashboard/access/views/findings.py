@@ -58,6 +58,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
     if is_export:
         return build_csv_download(access, build_findings_table(filter_findings(unaccepted, filters)), "findings")
     context = {"findings": build_findings_page(access.index, unaccepted, accepted, filters), "asked": filters}
+    context["gaps"] = access.describe_unlisted_users(request.GET.get("vhost", ""))
     return render(request, "access/findings.html", build_tab_context(request, access, unaccepted) | context)
 
 
@@ -126,9 +127,8 @@ def build_findings_context(
     findings = wait_for_all_findings(access, _PATIENCE_S / 10)
     unaccepted, _ = split_open_and_accepted_findings(access.broker, findings or (), clock.now())
     concerning = [finding for finding in filter_findings_by_vhost(unaccepted, vhost) if user in {"", finding.user}]
-    if user:
-        # The user's page lists its open connections separately.
-        concerning = [finding for finding in concerning if finding.code != REVOKED_ACCESS]
+    # These pages list the open connections separately.
+    concerning = [finding for finding in concerning if finding.code != REVOKED_ACCESS]
     return {
         "broker": access.broker,
         "seen": access,

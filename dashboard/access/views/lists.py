@@ -31,7 +31,8 @@ def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     directory = list_users(access.index, request.GET.dict(), findings)
     seen = get_last_seen_times(access.broker, [row.user.name for row in directory.rows], access.visible_vhosts)
     context = {"directory": directory, "rows": [(row, seen.get(row.user.name)) for row in directory.rows]}
-    return render(request, "access/users.html", build_tab_context(request, access, findings) | context)
+    gaps = {"gaps": access.describe_unlisted_users(request.GET.get("vhost", ""))}
+    return render(request, "access/users.html", build_tab_context(request, access, findings) | context | gaps)
 
 
 @require_safe
@@ -43,9 +44,8 @@ def vhost_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     findings = get_security_findings_if_ready(access, "")
     in_scope = None if findings is None else filter_findings_by_vhost(findings, request.GET.get("vhost", ""))
     directory = list_vhosts(access.index, request.GET.dict(), findings)
-    return render(
-        request, "access/vhosts.html", {**build_tab_context(request, access, in_scope), "directory": directory}
-    )
+    context = {"directory": directory, "gaps": access.describe_unlisted_users()}
+    return render(request, "access/vhosts.html", build_tab_context(request, access, in_scope) | context)
 
 
 @require_safe

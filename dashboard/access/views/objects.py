@@ -36,10 +36,11 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.GET.get("format") == "csv":
         rows = access.index.permissions_by_user.get(name, {})
         topics = [row for vhost in rows for row in access.index.access.topics.get((name, vhost), ())]
-        return build_csv_download(access, build_permissions_table(access, rows.values(), topics), "user")
+        return build_csv_download(access, build_permissions_table(access, rows.values(), topics, clients), "user")
     context = {
         "user": user,
         "clients": clients,
+        "gaps": access.live.note,
         "is_listed": name in access.index.access.users,
         "reach": build_user_permission_table(access.index, name, request.path),
         "granted_vhosts": access.index.permissions_by_user.get(name, {}),
@@ -75,10 +76,11 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if isinstance(access, HttpResponse):
         return access
     vhost = get_vhost_or_404(request, access, "name")
+    clients = access.live.list_vhost_clients(vhost)
     if request.GET.get("format") == "csv":
         rows = access.index.by_vhost.get(vhost, {})
         topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
-        return build_csv_download(access, build_permissions_table(access, rows.values(), topics), "vhost")
+        return build_csv_download(access, build_permissions_table(access, rows.values(), topics, clients), "vhost")
     address = reverse("pages:access_user", args=[broker_id])
     findings = build_findings_context(request, access, vhost=vhost)
     settings = fetch_vhost_settings(get_request_rights(request), access.broker, vhost)
@@ -86,6 +88,9 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "vhost": vhost,
         "reach": build_vhost_permission_table(access.index, vhost, address),
         "settings": settings,
+        "clients": clients,
+        "other_count": sum(not one.may_connect for one in clients),
+        "gaps": access.caveat,
         **findings,
     }
     return render(request, "access/vhost.html", context)

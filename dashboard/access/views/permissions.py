@@ -44,9 +44,9 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return access
     params, index = request.GET.dict(), access.index
     if params.get("format") == "csv":
-        return build_csv_download(
-            access, build_permissions_table(access, filter_permission_rows(index, params)), "permissions"
-        )
+        clients = access.live.list_vhost_clients(params.get("vhost", ""))
+        table = build_permissions_table(access, filter_permission_rows(index, params), clients=clients)
+        return build_csv_download(access, table, "permissions")
     target = request.headers.get("HX-Target", "")
     if target == "access-answer":
         return render(
@@ -59,6 +59,7 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return render(request, "access/matrix.html", context)
     context |= {
         "form": AccessCheckForm(broker_id, params),
+        "gaps": access.describe_unlisted_users(params.get("vhost", "")),
         "answer": run_permission_check(access, params),
         "outside": count_changes_made_outside_warren(access.broker, clock.now()) if index.has_all_vhosts else None,
     }

@@ -59,7 +59,7 @@ def show_report(request: HttpRequest, broker_id: int, review_id: int) -> HttpRes
         "notes": list(notes),
         "summary": summarize_report(report, members),
         "warren": members,
-        "has_abilities": any(entry.abilities for entry in report.entries),
+        "has_abilities": any(entry.abilities for entry in report.entries) or bool(report.clients),
         "findings": [(finding, render_quoted_text_as_code(finding.text)) for finding in report.findings or ()],
         "sources": summarize_usage_data_coverage(report.coverage),
         "checksum": compute_report_checksum(review) if review.is_closed else "",

@@ -16,7 +16,6 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.reviews.decisions import hash_entries
 from brokers.access.reviews.lifecycle import explain_why_not_closable, find_running_trial
 from brokers.access.reviews.models import Decision, Review
@@ -31,6 +30,7 @@ from dashboard.access.actions.reviews import ReviewRefusedError
 from dashboard.access.forms.reviews import DecisionForm, RemainingDecisionsForm, StartReviewForm
 from dashboard.access.queries.edits.plan import format_plan_title
 from dashboard.access.queries.edits.trial import summarize_trial
+from dashboard.access.queries.reviews.current_report import describe_unreviewed_users
 from dashboard.access.queries.reviews.report import list_refusals_after_changes
 from dashboard.access.queries.reviews.report_members import read_review_members
 from dashboard.access.queries.reviews.report_summary import describe_observed_time
@@ -128,7 +128,7 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
         "coverage": formats.format_percent(min(review.coverage.sources["events"].share, 1)),
         "observed": describe_observed_time(review.coverage, review.read_ms - review.since_ms),
         "warren": read_review_members(rights, review),
-        "backends": list_external_auth_backends(broker_id),
+        "gaps": describe_unreviewed_users(rights, review),
         "tables": [(name, label) for name, (label, _) in TABLES.items()],
         "today": timezone.localdate(),
         "may_edit": rights.has_role(Role.ADMINISTRATOR, broker_id),

@@ -30,12 +30,11 @@ def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpR
     name = request.GET.get(kind, "")
     users = compute_user_access_to_object(access.index, access.live, vhost, kind, name)
     warren = compute_warren_access_to_object(access, vhost, kind, name)
+    gaps = f"{users.gaps} {access.backend_note}".strip()
     if request.GET.get("format") == "csv":
-        return build_csv_download(
-            access, build_object_access_table(vhost, kind, name, users, warren, access.live.note), kind
-        )
+        return build_csv_download(access, build_object_access_table(vhost, kind, name, users, warren, gaps), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
-    context["warren"] = warren
+    context |= {"warren": warren, "gaps": gaps}
     context["revoked"] = access.live.list_revoked_clients(vhost, name if kind == "queue" else "")
     context["there"] = check_whether_object_exists(access, vhost, kind, name)
     if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())):

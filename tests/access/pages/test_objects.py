@@ -64,7 +64,7 @@ def test_user_page_omits_operations_that_rabbitmq_never_allows(
 
 def test_vhost_page_lists_users_who_can_connect(operator: Client, shop: Broker) -> None:
     said = words(page(operator, shop, "/vhost", name="mail"))
-    assert "2 users can connect." in said
+    assert "2 users have permissions." in said
     assert "billing" not in said
 
 

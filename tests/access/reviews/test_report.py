@@ -23,7 +23,7 @@ from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import MINUTE_MS, Reviewer
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.warren.pages import signed_in
+from tests.support.warren.pages import Page, signed_in
 
 # The exports of a review that commit 7a6bdb2a closed. Never regenerate them.
 RECORDED = Path(__file__).with_name("closed_report")
@@ -111,6 +111,22 @@ def test_closing_freezes_abilities_and_members_and_hides_members_from_operators(
         assert "may also have access" in hidden
 
 
+@pytest.mark.gate
+def test_summary_counts_the_table_and_unmeasured_usage_says_so(shop):
+    place = shop.place
+    place.permit(place.user("root", tags="administrator"), shop.vhost, **EVERYTHING)
+    CoveredPeriod.objects.filter(source="events").delete()
+    ana = Reviewer(shop)
+
+    text = Page.open(signed_in(ana.user), f"{ana.path}/report").text
+
+    count = text.count("Can read, purge and delete every queue.")
+    assert count == len(ana.entries()) > 4
+    assert re.search(rf"{count} users \([^)]+\) can read, purge and delete every queue\.", text)
+    assert "Usage: Not measured." in text
+    assert "Usage: None seen." not in text
+
+
 def close_review_of_14_users(shop):
     """Narrow 13 users to long patterns that still reach other queues, after 12 minutes of events."""
     place, patterns = shop.place, {}
@@ -173,7 +189,7 @@ def test_report_for_14_users_has_at_most_4_pages_before_the_appendix(page, live_
     for text in (
         "for 12 minutes",
         "Narrow: 13 users",
-        "other applications",
+        "Access to other queues: 13 users",
         "13 changes applied on little",
         "1 refusal",
     ):

@@ -1,4 +1,4 @@
-"""Runs Debian's syslog-ng, rsyslog and tinyproxy on loopback. They are unpacked, because the first two conflict."""
+"""Runs Debian's syslog-ng, rsyslog, tinyproxy and slapd on loopback. They are unpacked, as the first two conflict."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.installs.downloads import UnavailableError, install_once, ski
 from tests.support.waiting import wait_until
 from tests.support.warren.dashboard_server import free_port
 
-_PACKAGES = "syslog-ng-core rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin"
+_PACKAGES = "syslog-ng-core rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin slapd"
 
 
 @dataclass(frozen=True)
@@ -33,10 +33,9 @@ class Server:
 
 def _install() -> Path:
     suite = platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
+    name = "-".join((suite, *_PACKAGES.split()))
     try:
-        return install_once(
-            f"network-servers-{suite}", lambda folder: debian.unpack(suite, _PACKAGES, folder, with_libraries=True)
-        )
+        return install_once(name, lambda folder: debian.unpack(suite, _PACKAGES, folder, with_libraries=True))
     except UnavailableError as error:
         skip_unavailable(str(error))
 
@@ -106,4 +105,17 @@ def tinyproxy(folder: Path, *lines: str) -> Iterator[Server]:
     (folder / "allowed").write_text("^127\\.0\\.0\\.1$\n^localhost$\n")
     config = (f"Port {port}", "Listen 127.0.0.1", "Timeout 30", 'Filter "allowed"', "FilterDefaultDeny Yes", *lines, "")
     with _run(folder, port, "\n".join(config), "usr/bin/tinyproxy", "-d", "-c", "server.conf") as server:
+        yield server
+
+
+@contextmanager
+def slapd(folder: Path, passwords: dict[str, str]) -> Iterator[Server]:
+    """Run an LDAP server at which each user can bind as `cn=USER,o=shop`."""
+    port, schema = free_port(), next(_install().rglob("core.schema"))
+    config = f"include {schema}\n" + "".join(
+        f"database ldif\ndirectory {folder}\nsuffix cn={user},o=shop\nrootdn cn={user},o=shop\nrootpw {password}\n"
+        for user, password in passwords.items()
+    )
+    flags = ("-d", "stats", "-f", "server.conf", "-h", f"ldap://127.0.0.1:{port}")
+    with _run(folder, port, config, "usr/sbin/slapd", *flags) as server:
         yield server

@@ -7,6 +7,7 @@ from typing import Final
 from django.http import Http404
 
 from brokers.access.auth_backends import list_external_auth_backends
+from brokers.access.live import LiveAccess
 from brokers.access.reviews.models import Review
 from dashboard.access.queries.findings_cache import wait_for_all_findings
 from dashboard.access.queries.reviews.report import Report, build_report, decode_stored_report
@@ -31,8 +32,19 @@ def read_report(rights: Rights, review: Review) -> Report:
         access = load_visible_permissions(rights, review.broker)
     except PermissionsUnavailableError:
         # The draft shows the findings as unknown.
-        return build_report(review, None, None, list_external_auth_backends(review.broker_id))
-    return build_report(review, access.index, wait_for_all_findings(access, _PATIENCE_S), access.external)
+        return build_report(review, None, None, LiveAccess(), list_external_auth_backends(review.broker_id))
+    return build_report(review, access.index, wait_for_all_findings(access, _PATIENCE_S), access.live, access.external)
+
+
+def describe_unreviewed_users(rights: Rights, review: Review) -> str:
+    """Return which users with access a review has no entries for, or ""."""
+    if review.is_closed:
+        backends = " or ".join(decode_stored_report(review).external_backends)
+        return backends and f"This review doesn’t include users who are authorized through {backends}."
+    try:
+        return load_visible_permissions(rights, review.broker).describe_unlisted_users(review.vhost)
+    except PermissionsUnavailableError as error:
+        return f"Connected users are unknown. {error.detail}"
 
 
 def export_review_members(rights: Rights, review: Review) -> str:

@@ -16,7 +16,7 @@ from django.db.models import Q
 from brokers.access.analysis.fixes import get_finding_vhosts
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.history import get_record_key
-from brokers.access.live import CONNECTIONS_UNKNOWN, REVOKED_ACCESS
+from brokers.access.live import CONNECTIONS_UNKNOWN, LiveAccess
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.plans.regressions import find_clients_broken_by_steps, find_recent_steps_that_reduced_access
 from brokers.access.queue_facts import load_queue_facts
@@ -32,6 +32,7 @@ from dashboard.access.queries.reviews.report_abilities import VhostAbilities
 from dashboard.common.permission_changes import describe_change
 
 MAX_CHANGES: Final = 20_000
+_CHANGED: Final = "Connected before its permissions changed, and may still have the earlier ones."
 # With any of these limits, Warren saw too little of a user to suggest a change.
 _UNOBSERVED: Final = frozenset(
     {"polling", "management", "protocol", "truncated", "counters", "too_early", "new_access"}
@@ -42,7 +43,8 @@ class ReportEntry(msgspec.Struct, frozen=True):
     """One RabbitMQ user's permissions in an access review, and the reviewer's decision.
 
     `final` holds the resulting permissions, or None if the user is left without access. `abilities` describes them in
-    words. `has_little_evidence` is about an applied change. Both are None if they weren't recorded.
+    words, and `on_every_queue` has their verbs that apply to every queue. `has_little_evidence` is about an applied
+    change. These three are None if they weren't recorded.
     """
 
     user: str
@@ -59,6 +61,7 @@ class ReportEntry(msgspec.Struct, frozen=True):
     final: dict[str, str] | None
     abilities: tuple[str, ...] | None = None
     has_little_evidence: bool | None = None
+    on_every_queue: tuple[str, ...] | None = None
 
 
 class ReportFinding(msgspec.Struct, frozen=True):
@@ -113,6 +116,14 @@ class ReportRefusal(msgspec.Struct, frozen=True):
     plan: int
 
 
+class ReportClient(msgspec.Struct, frozen=True):
+    """A connected user that the review has no entry for."""
+
+    user: str
+    vhost: str
+    text: str
+
+
 class Report(msgspec.Struct, frozen=True):
     """The complete report of an access review.
 
@@ -145,10 +156,19 @@ class Report(msgspec.Struct, frozen=True):
     members_sha256: str = ""
     # The users whose permission changes were undone during the review.
     undone_users: tuple[str, ...] = ()
+    clients: tuple[ReportClient, ...] = ()
+    # Why the entries' users may have more access on their open connections.
+    gaps: str = ""
+    # A closed report keeps the wording of the version that closed it.
+    version: int = 1
 
 
 def build_report(
-    review: Review, index: PermissionIndex | None, findings: Sequence[AccessFinding] | None, backends: tuple[str, ...]
+    review: Review,
+    index: PermissionIndex | None,
+    findings: Sequence[AccessFinding] | None,
+    live: LiveAccess,
+    backends: tuple[str, ...],
 ) -> Report:
     """Build an access review's report from the decisions made so far.
 
@@ -160,7 +180,10 @@ def build_report(
         abilities = {
             name: VhostAbilities(index, name, non_durable.get(name, ())) for name in {row.vhost for row in rows}
         }
-    connected = {(one.user, one.vhost): (one.says,) for one in findings or () if one.code == REVOKED_ACCESS}
+    clients = {(one.user, one.vhost): one for one in live.list_vhost_clients(review.vhost)}
+    connected = dict.fromkeys(live.earlier.versions, (_CHANGED,))
+    connected |= {place: (client.summary,) for place, client in clients.items()}
+    reviewed = {(row.user, row.vhost) for row in rows}
     entries = [
         ReportEntry(
             *(entry.user, entry.vhost, entry.snapshot, entry.decision, entry.patterns, entry.comment),
@@ -168,6 +191,9 @@ def build_report(
             final=entry.effective_permissions,
             abilities=abilities[entry.vhost].describe(entry.user, entry.effective_permissions)
             + connected.get((entry.user, entry.vhost), ())
+            if abilities
+            else None,
+            on_every_queue=abilities[entry.vhost].list_every_queue_verbs(entry.effective_permissions)
             if abilities
             else None,
             has_little_evidence=_was_applied_on_little_evidence(entry),
@@ -215,6 +241,9 @@ def build_report(
         refusals=list_refusals_after_changes(review),
         members_sha256=hashlib.sha256(review.members.encode()).hexdigest() if review.members else "",
         undone_users=_list_undone_users(review),
+        clients=tuple(ReportClient(*place, one.summary) for place, one in clients.items() if place not in reviewed),
+        version=2,
+        gaps=live.describe_doubts(reviewed),
     )
 
 

@@ -23,6 +23,8 @@ _VERBS: Final = (
 )
 _EXAMPLES: Final = 3
 _EXAMPLE_CHARACTERS: Final = 50
+# A kind of object and their names, or None for all of them.
+_Objects = tuple[str, frozenset[str] | None]
 
 
 class VhostAbilities:
@@ -48,9 +50,13 @@ class VhostAbilities:
             details.append("Can set policies, which can drop any queue’s messages.")
         return tuple(details)
 
-    def _describe_patterns(self, permissions: Mapping[str, str]) -> list[str]:
+    def list_every_queue_verbs(self, permissions: Mapping[str, str] | None) -> tuple[str, ...]:
+        return tuple(self._match_patterns(permissions)[0].get(("queue", None), ())) if permissions else ()
+
+    def _match_patterns(self, permissions: Mapping[str, str]) -> tuple[dict[_Objects, list[str]], bool]:
+        """Return the verbs for each set of objects, and whether a pattern couldn't be evaluated for every name."""
         engine, is_partial = self._access.engine, False
-        verbs_by_objects = defaultdict[tuple[str, frozenset[str] | None], list[str]](list)
+        verbs_by_objects = defaultdict[_Objects, list[str]](list)
         for kind, permission, verbs in _VERBS:
             if matches_every_name(pattern := permissions[permission], engine):
                 verbs_by_objects[kind, None] += verbs
@@ -61,11 +67,15 @@ class VhostAbilities:
                 names = names.union(list_matching_built_in_exchanges(pattern, engine))
             if names:
                 verbs_by_objects[kind, names] += verbs
+        return verbs_by_objects, is_partial
+
+    def _describe_patterns(self, permissions: Mapping[str, str]) -> list[str]:
+        verbs_by_objects, is_partial = self._match_patterns(permissions)
         details = [
             f"Can {join_as_english_list(verbs)} {_describe_objects(*objects, verbs)}."
             for objects, verbs in verbs_by_objects.items()
         ]
-        if match_expression(permissions["write"], DEFAULT_EXCHANGE, engine).matches:
+        if match_expression(permissions["write"], DEFAULT_EXCHANGE, self._access.engine).matches:
             details.append("Can publish to any queue.")
         if is_partial:
             details.append("May have more access: Warren couldn’t evaluate a pattern for every name.")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +17,7 @@ from dashboard.access.queries.through_warren import WarrenAccess
 
 _NAMES: Final = 5
 _DECISIONS: Final = {"narrow": "Narrow", "remove": "Remove", "keep": "Keep", "": "Undecided"}
+# Only for reports of version 1, whose summary described access by its findings.
 _FINDINGS: Final = {
     "everything": "can read, purge and delete every queue in a vhost",
     OTHER_QUEUES: "can read, purge or delete queues of other applications, or queues with no known owner",
@@ -54,7 +55,12 @@ def summarize_report(report: Report, members: WarrenAccess) -> dict[str, list[St
     return {
         "Time observed": [_describe_evidence(report)],
         "Decisions": list(_describe_decisions(report)),
-        "Remaining risks": [_describe_findings(report.findings), *_describe_risks(report), _describe_members(members)],
+        "Remaining risks": [
+            *_describe_broad_access(report),
+            _describe_findings(report.findings, _FINDINGS if report.version == 1 else {}),
+            *_describe_risks(report),
+            _describe_members(members),
+        ],
     }
 
 
@@ -86,15 +92,26 @@ def _describe_decisions(report: Report) -> Iterator[Statement]:
         yield Statement("Applied, then undone:", f"changes for {_count_users(report.undone_users)}.")
 
 
-def _describe_findings(findings: Sequence[ReportFinding] | None) -> Statement:
+def _describe_broad_access(report: Report) -> Iterator[Statement]:
+    """Count the rows of section 1 that apply to every queue."""
+    users = defaultdict[tuple[str, ...], list[str]](list)
+    for entry in report.entries:
+        if entry.on_every_queue:
+            users[entry.on_every_queue].append(entry.user)
+    for verbs in sorted(users, key=len, reverse=True):
+        text = f"can {join_as_english_list(verbs)} every queue{'' if report.vhost else ' in a vhost'}."
+        yield Statement(_count_users(users[verbs]), text)
+
+
+def _describe_findings(findings: Sequence[ReportFinding] | None, phrases: Mapping[str, str]) -> Statement:
     if findings is None:
         return Statement("Open findings are unknown.", "Warren couldn’t read them from the broker.")
     groups = defaultdict[tuple[str, str], list[str]](list)
     for finding in findings:
         groups[finding.code, finding.title].append(finding.user)
     items = [
-        f"{_count_users(users)} {_FINDINGS[code]}."
-        if code in _FINDINGS
+        f"{_count_users(users)} {phrases[code]}."
+        if code in phrases
         else f"{title}: {_count_users(users) if all(users) else format_quantity(len(users), 'finding')}."
         for (code, title), users in groups.items()
     ]
@@ -129,6 +146,11 @@ def _describe_risks(report: Report) -> Iterator[Statement]:
     yield Statement(
         f"{format_quantity(len(report.risks), 'accepted risk')}." if accepted else "No accepted risks.", accepted
     )
+    if report.clients:
+        users = _count_users(one.user for one in report.clients)
+        yield Statement("Connected, but not reviewed:", f"{users}. Their access is unknown.")
+    if report.gaps:
+        yield Statement("Incomplete.", report.gaps)
     if report.external_backends:
         yield Statement("Not reviewed:", f"users who are authorized through {' or '.join(report.external_backends)}.")
 

@@ -44,6 +44,7 @@ def _iter_decision_rows(report: Report) -> Rows:
         snapshot, cells = entry.reviewed, []
         for line in build_permission_rows(snapshot):
             used = "; ".join(f"{use.verb} {use.full}" for use in line.uses)
+            used = used or ("" if line.is_measured else line.no_usage)
             cells += [line.current, used, line.new or "", entry.patterns.get(line.name, "")]
         yield (
             *(entry.user, entry.vhost, _format_time(snapshot.last_seen_ms), snapshot.suggestion.action, entry.decision),
@@ -66,6 +67,8 @@ def _iter_permission_rows(report: Report) -> Rows:
             yield *start, "", *(entry.final[name] for name in PERMISSIONS)
             for topic in entry.reviewed.topics:
                 yield *start, topic.exchange, "", topic.write, topic.read
+    for client in report.clients:
+        yield client.user, "", client.vhost, "", *["unknown"] * len(PERMISSIONS)
 
 
 def _iter_finding_rows(report: Report) -> Rows:

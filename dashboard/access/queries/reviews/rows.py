@@ -61,6 +61,11 @@ class ReviewedPermission:
     new: str | None
     is_wide: bool
     observed_only: str | None
+    is_measured: bool
+
+    @property
+    def no_usage(self) -> str:
+        return "None seen" if self.is_measured else "Not measured"
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +94,7 @@ def build_permission_rows(snapshot: AccessSnapshot, decided: dict[str, str] | No
             (suggestion.patterns if decided is None else decided).get(name),
             name in suggestion.patterns or (suggestion.action == "remove" and breadth != "none"),
             suggestion.observed_only.get(name),
+            name not in snapshot.unmeasured,
         )
         for name in PERMISSIONS
     ]
