@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from brokers.access.live import fetch_live_access
+from brokers.access.live_reading import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.connection_check import (
     CloseResult,

@@ -14,7 +14,7 @@ from brokers.access import definitions
 from brokers.access.analysis.all_findings import compute_all_security_findings, merge_usage_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.auth_backends import list_external_auth_backends
-from brokers.access.live import fetch_live_access
+from brokers.access.live_reading import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError

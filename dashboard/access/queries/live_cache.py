@@ -7,7 +7,8 @@ import weakref
 from typing import Final, NamedTuple
 
 from brokers.access.analysis.index import PermissionIndex
-from brokers.access.live import LiveAccess, fetch_live_access
+from brokers.access.live import LiveAccess
+from brokers.access.live_reading import fetch_live_access
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import Entry, ReadCache
 from dashboard.accounts.models import AuditEntry

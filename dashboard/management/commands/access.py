@@ -17,7 +17,8 @@ from brokers.access.analysis.index import PermissionIndex
 from brokers.access.auth_backends import list_external_auth_backends
 from brokers.access.file_findings import check_definitions_file
 from brokers.access.files.read import LARGEST, PermissionFile, read_permission_file
-from brokers.access.live import LiveAccess, fetch_live_access
+from brokers.access.live import LiveAccess
+from brokers.access.live_reading import fetch_live_access
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError, parse_edits
 from brokers.core import clock

@@ -18,7 +18,8 @@ from brokers.access.analysis.fixes import (
 )
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.analysis.unmatched_patterns import MATCHES_NOTHING
-from brokers.access.live import REVOKED_ACCESS, fetch_live_access
+from brokers.access.live import REVOKED_ACCESS
+from brokers.access.live_reading import fetch_live_access
 from brokers.access.queue_findings import OVERREACH_CODES
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.severity import Severity
