@@ -129,6 +129,9 @@ class Aggregator:
         inputs = aggregate.select_inputs(series, slots)
         if aggregate.window_ms:
             average = self._averages[aggregate]
+            if aggregate.measure == "growth":
+                # The first growth after a gap covers that gap.
+                inputs[..., :-1] = np.where(np.isnan(inputs[..., :-1]), inputs[..., 1:], inputs[..., :-1])
             for place, at_ms in enumerate(series.times_ms.tolist()):
                 inputs[..., place] = average.add_sample(at_ms, inputs[..., place])
         rows = slots if aggregate.summed is None else THE_RULE

@@ -13,6 +13,8 @@ Values = NDArray[np.float64]
 
 # A change of less than this many messages over a slope's whole window counts as no change.
 _STILL = 0.5
+# After late polls, a slope can reach this far back. The slowest polls are five minutes apart and can be a minute late.
+LATE_SLOPE_MS = 360_000
 
 
 def compute_ratio(part: Values, total: Values) -> Values:
@@ -27,9 +29,9 @@ def compute_ratio(part: Values, total: Values) -> Values:
 def compute_rolling_slope(times_ms: NDArray[np.int64] | Values, values: Values, span_ms: float) -> Values:
     """Return the rate of change per second at each point of a time series.
 
-    Each rate is the slope of a least-squares fit over the preceding `span_ms`, which smooths out sawtooth patterns. The
-    rate is NaN if that window has fewer than two samples, or if they span less than half of the window. The last axis
-    of `values` is time.
+    Each rate is the slope of a least-squares fit over the preceding `span_ms`, which smooths out sawtooth patterns. If
+    the samples span less than half of that window, the rate is the change since the last sample before the window. It
+    is NaN if there is no such sample within `LATE_SLOPE_MS`. The last axis of `values` is time.
     """
     slopes = np.full(values.shape, np.nan)
     count = len(times_ms)
@@ -57,6 +59,10 @@ def compute_rolling_slope(times_ms: NDArray[np.int64] | Values, values: Values, 
     # Long cumulative sums leave rounding errors, so set the slope of constant values to exactly zero.
     changes = _count_value_changes(y, is_known)
     slopes[enough & (changes == np.take_along_axis(changes, earliest, axis=-1))] = 0.0
+    before = _find_last_known_index(is_known)[..., np.maximum(first - 1, 0)]
+    elapsed = np.where(np.take_along_axis(is_known, before, axis=-1), at - at[before], 0.0)
+    is_late = is_known & ~enough & (elapsed > 1) & (elapsed <= LATE_SLOPE_MS / span_ms)
+    np.divide(y - np.take_along_axis(y, before, axis=-1), elapsed, out=slopes, where=is_late)
     return slopes / span_ms * 1000.0
 
 
@@ -96,11 +102,15 @@ def _find_next_known_index(is_known: NDArray[np.bool_]) -> NDArray[np.intp]:
     return np.minimum.accumulate(place[..., ::-1], axis=-1)[..., ::-1]
 
 
+def _find_last_known_index(is_known: NDArray[np.bool_]) -> NDArray[np.intp]:
+    """For each position, return the index of the last known value up to it, or 0 if there is none."""
+    return np.maximum.accumulate(np.where(is_known, np.arange(is_known.shape[-1]), 0), axis=-1)
+
+
 def _count_value_changes(values: Values, is_known: NDArray[np.bool_]) -> NDArray[np.intp]:
     """Return a running count of how often the value has changed, skipping unknown values."""
     if not is_known.all():
-        last = np.maximum.accumulate(np.where(is_known, np.arange(is_known.shape[-1]), 0), axis=-1)
-        values = np.take_along_axis(values, last, axis=-1)
+        values = np.take_along_axis(values, _find_last_known_index(is_known), axis=-1)
     moved = np.zeros(values.shape, np.bool_)
     moved[..., 1:] = values[..., 1:] != values[..., :-1]
     return np.cumsum(moved, axis=-1)

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics import registry
 from brokers.metrics.definition import Columns, Form, MetricAggregation, MetricDefinition
-from brokers.metrics.derive import Values, compute_rolling_slope
+from brokers.metrics.derive import LATE_SLOPE_MS, Values, compute_rolling_slope
 from brokers.metrics.series import read as series
 from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.metrics import Kind
@@ -117,16 +118,12 @@ def read_metrics_by_object(
     """
     measures = _resolve_metrics(kind, names)
     step = step_ms or max(1, (end_ms - start_ms) // points)
-    history = series.read_series_by_object(
-        broker_id,
-        kind,
-        slots,
-        _list_required_series(measures),
-        start_ms - _compute_slope_lookback_ms(measures, step),
-        end_ms,
-        step_ms=step,
-        context_ms=context_ms,
-    )
+    stored, lead = _list_required_series(measures), _compute_slope_lookback_ms(measures, step)
+    read = partial(series.read_series_by_object, broker_id, kind, slots, stored, step_ms=step, context_ms=context_ms)
+    history = read(start_ms - lead, end_ms)
+    if 0 < lead < LATE_SLOPE_MS and not (history.times_ms <= start_ms - lead // 2).any():
+        # Polls were late, so the first slopes need an earlier sample.
+        history = read(start_ms - LATE_SLOPE_MS, end_ms)
     inside = history.times_ms >= start_ms
     values, low, high = _build_metric_columns(measures, history, (), inside)
     streams = _find_streams_to_exclude(broker_id, kind, slots, measures)

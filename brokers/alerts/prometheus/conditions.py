@@ -31,6 +31,7 @@ from brokers.alerts.prometheus.series import (
     read_series,
     split_identity_join,
 )
+from brokers.metrics.derived_metrics import NOW_SPAN_S
 from brokers.metrics.series.metrics import Kind
 
 _FLIPPED: Final = {">": "<", ">=": "<=", "<": ">", "<=": ">=", "==": "==", "!=": "!="}
@@ -264,6 +265,13 @@ def _make_strict(series: Series, operator: str, level: float, unit: str) -> tupl
         return float(f"{(max(math.ceil(events), 1) - 0.5) / series.window_s:.3g}"), ""
     if not operator.endswith("="):
         return level, ""
+    messages = round(events / 60, 6) * (1 if operator == ">=" else -1)
+    if series.measure == "growth" and 0 < messages <= 1:
+        # A change of at least one message is any change, however far apart the polls are.
+        return 0, ""
+    if series.measure == "growth" and 1 < messages <= _FEW_EVENTS and series.window_s > NOW_SPAN_S:
+        # The average growth of exactly n messages would only reach the threshold.
+        return float(f"{level * (math.ceil(messages) - 0.5) / messages:.3g}"), ""
     if level:
         return level, "Warren doesn't fire exactly at the threshold."
     nearly = -_NEARLY_ZERO if operator == ">=" else _NEARLY_ZERO

@@ -10,18 +10,22 @@ from tests.support.installs.downloads import UnavailableError, install_once, ski
 
 
 @pytest.fixture
-def start_prometheus(tmp_path):
-    """Return a function that starts Prometheus with one rule group, in `rules.yml`, and a list of scrape jobs."""
+def prometheus_programs():
     try:
-        programs = install_once("prometheus", lambda folder: debian.unpack("bookworm", "prometheus", folder))
+        return install_once("prometheus", lambda folder: debian.unpack("bookworm", "prometheus", folder)) / "usr/bin"
     except UnavailableError as error:
         skip_unavailable(str(error))
+
+
+@pytest.fixture
+def start_prometheus(prometheus_programs, tmp_path):
+    """Return a function that starts Prometheus with one rule group, in `rules.yml`, and a list of scrape jobs."""
     servers = []
 
     def start(group, jobs):
         (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "all", **group}]}))
         config = f"rule_files: [rules.yml]\nscrape_configs: {json.dumps(jobs)}"
-        servers.append(Prometheus(programs / "usr/bin", tmp_path, config))
+        servers.append(Prometheus(prometheus_programs, tmp_path, config))
         return servers[-1].start()
 
     yield start
