@@ -106,7 +106,8 @@ def _register_list_endpoint(router: Router, listing: AnyListing) -> None:
         rows = listing.load_rows(person, brokers)
         filters = {key: "" if getattr(query, name) is None else getattr(query, name) for name, key in names.items()}
         falls = "-" if query.order is Order.DESCENDING else ""
-        selection = listing.filter_and_sort_rows(rows, listing.query(**filters, sort=f"{falls}{sorts[query.sort]}"))
+        wanted = listing.query(**filters, sort=f"{falls}{sorts[query.sort]}", is_literal=True)
+        selection = listing.filter_and_sort_rows(rows, wanted)
         if selection.name_error:
             raise ProblemError(422, errors={"name": selection.name_error})
         if selection.errors:

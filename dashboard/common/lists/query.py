@@ -93,6 +93,7 @@ class ListQuery:
     - `sort` is a column key, prefixed with `-` for descending order.
     - `cols` holds the selected columns, or is empty for the defaults.
     - `page` starts at 1. If it is too high, the last page is shown.
+    - `is_literal` is true in the API, where a search has no wildcards and its spaces count.
     """
 
     # The top bar chooses the vhost. Without a `clear` link, it survives "Clear filters".
@@ -101,6 +102,7 @@ class ListQuery:
     cols: tuple[str, ...] = ()
     page: int = 1
     page_size: int = PAGE_SIZES[0]
+    is_literal: bool = False
 
     @property
     def is_descending(self) -> bool:

@@ -9,6 +9,7 @@ import re2
 from numpy.typing import NDArray
 
 from brokers.core import clock
+from brokers.registry.selection import NameSelection
 from brokers.teams.document import NO_TEAM
 from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
@@ -34,7 +35,7 @@ def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
     error = ""
     if query.name:
         try:
-            kept &= build_name_search_mask(rows.get_text_column("name"), query.name, expression=query.regex)
+            kept &= build_name_search_mask(rows.get_text_column("name"), query)
         except ExpressionError as refusal:
             error = str(refusal)
     too_long = [name for name in ("include", "exclude") if len(getattr(query, name)) > LONGEST_PATTERNS]
@@ -77,15 +78,18 @@ def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
     }
 
 
-def build_name_search_mask(names: TextColumn, search: str, *, expression: bool) -> Flags:
-    """Return a mask of the names that contain a text or match a regex, ignoring case.
+def build_name_search_mask(names: TextColumn, query: QueuesQuery) -> Flags:
+    """Return a mask of the names that contain a text, or match it as a glob or regex, ignoring case.
 
     Raises ExpressionError if the regex is invalid or too slow.
     """
-    if not expression:
-        folded = search.casefold()
-        return names.build_mask_of_matching_rows(lambda name: folded in name.casefold())
-    pattern = compile_regex(search)
+    if not query.regex:
+        text = (query.name if query.is_literal else query.name.strip()).casefold()
+        if query.is_literal or not any(char in text for char in "*?["):
+            return names.build_mask_of_matching_rows(lambda name: text in name.casefold())
+        matches_glob = NameSelection((text,)).build_name_matcher()
+        return names.build_mask_of_matching_rows(lambda name: text in name.casefold() or matches_glob(name.casefold()))
+    pattern = compile_regex(query.name)
     ends = clock.monotonic() + _EXPRESSION_SECONDS
     tested = 0
 

@@ -48,6 +48,9 @@ ROWS = QueueRows([SHOP])
     ("params", "found"),
     [
         (QueuesQuery(name="ORDERS"), {"orders.created", "Orders.paid", "orders.dlq"}),
+        (QueuesQuery(name="orders.*"), {"orders.created", "Orders.paid", "orders.dlq"}),
+        (QueuesQuery(name=" *.DLQ"), {"orders.dlq"}),
+        (QueuesQuery(name="lonely\u00a0 "), {"lonely"}),
         (QueuesQuery(name="s.c"), {"orders.created"}),
         (QueuesQuery(name="s.*d$", regex=True), {"orders.created", "Orders.paid"}),
         (QueuesQuery(name="^l", regex=True), {"lonely", "log"}),

@@ -76,6 +76,8 @@ def test_queue_list_includes_metrics(admin: Api, shop: Broker) -> None:
         ({"vhost": "green"}, ["bulk"]),
         ({"vhost": "gre"}, []),
         ({"name": "ORD"}, ["orders", "orders.dlq"]),
+        ({"name": "orders.*"}, []),
+        ({"name": "orders "}, []),
         ({"name": "^orders$", "regex": "true"}, ["orders"]),
         ({"type": "quorum"}, ["orders.dlq"]),
         ({"state": "stopped"}, ["bulk"]),
