@@ -287,10 +287,10 @@ class RuleDocument(BaseModel):
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
         if definition is not None and definition.unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
-            if too_much is not None and not 5 <= too_much <= 100:
-                return f"{self.measure} is a ratio between 0 and 1. Write at most 100%, such as 0.8 or 80%."
             if too_much is not None:
-                return f"{self.measure} is a ratio between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
+                # Only a percentage means the same in the form and in a file.
+                example = too_much if 5 <= too_much <= 100 else 80
+                return f"{self.measure} is at most 100%. Write a percentage such as {example:g}%."
         if self.above is not None and self.clear is not None and self.clear > self.above:
             return "The resolve value (clear) must not be higher than the threshold."
         if self.below is not None and self.clear is not None and self.clear < self.below:

@@ -1,4 +1,4 @@
-"""Warns about valid rules that can't work as intended: patterns that match nothing, and impossible thresholds."""
+"""Warns about valid rules that can't work as intended: patterns that match nothing, and impossible conditions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
 from brokers.alerts.models import OnMissing
 from brokers.core.text.formats import format_size
+from brokers.core.text.names import describe_hidden_character
 from brokers.core.units.numbers import LARGEST
+from brokers.metrics.registry import get_metric_definition
+from brokers.metrics.series.metrics import Kind
 from brokers.registry.pattern_check import PatternCheck
 
 _SIGNED: Final = {"growth", "confirm_gap"}
@@ -37,9 +40,44 @@ def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
 
 def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) -> list[str]:
     """Return a rule's warnings. Show them only to a user who may view the rule."""
-    unmatched = (check or PatternCheck()).find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule")
-    warnings = unmatched, find_threshold_warning(rule), *rule.decimal_warnings, _find_label_warning(rule)
+    check = check or PatternCheck()
+    warnings = (
+        check.find_warning(rule.kind, rule.broker, rule.vhost, rule.selection, "rule"),
+        _find_queue_warning(rule, check),
+        find_threshold_warning(rule),
+        *rule.decimal_warnings,
+        _find_label_warning(rule),
+        _find_name_warning(rule),
+    )
     return [warning for warning in warnings if warning]
+
+
+def _find_queue_warning(rule: RuleDocument, check: PatternCheck) -> str:
+    """Return a warning if the condition doesn't work for the kind of queue that the rule selects, or else ""."""
+    metric = get_metric_definition(rule.kind, rule.measure)
+    needs_backlog, counts_publishes = bool(metric and metric.span_s), rule.measure in {"publish_rate", "published"}
+    is_affected = rule.dead_letters or (rule.selection.include and (needs_backlog or counts_publishes or rule.is_))
+    if rule.kind is not Kind.QUEUE or not is_affected:
+        return ""
+    named = check.list_queue_details(rule.broker, rule.vhost, rule.selection)
+    queues = [queue for queue in named if queue.is_dead_letter_queue or not rule.dead_letters]
+    if not queues:
+        is_mistake = named and rule.selection.include
+        return "This rule can never fire, because none of its queues is a dead-letter queue." if is_mistake else ""
+    if all(queue.is_dead_letter_queue for queue in queues):
+        # Libraries publish to their error queues, and RabbitMQ counts those messages.
+        if counts_publishes and any(queue.dead_letters_of for queue in queues):
+            return f"{rule.measure} doesn't count dead-lettered messages. To alert on those, use growth above 0."
+        if rule.is_ == ["stopped"]:
+            return "This rule can never fire, because a dead-letter queue needs no consumers. Use consumers below 1."
+    if needs_backlog and all(queue.type == "stream" for queue in queues):
+        return f"Streams have no {rule.measure}. Use publish_rate instead."
+    return ""
+
+
+def _find_name_warning(rule: RuleDocument) -> str:
+    problem = describe_hidden_character(rule.name)
+    return problem and f"The name {problem}, so it differs from a name that looks the same."
 
 
 def _find_label_warning(rule: RuleDocument) -> str:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
 
 from brokers.core.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.selection import NameSelection, is_dead_letter_detail, is_work_queue
+from brokers.registry.selection import NameSelection, decode_queue_detail, is_dead_letter_detail, is_work_queue
 
 # In place of a kind: queues, exchanges and nodes.
 ANY_KIND = "object"
 _MAX_WARNINGS = 3
+_WHOLE_NAMES = "A pattern must match a whole name, and spaces don't separate patterns."
 # The stored details of one vhost's objects, by name.
 _Details = dict[str, bytes]
 
@@ -37,6 +40,10 @@ class PatternCheck:
         matches = _iter_matches(kind, self._list_vhosts(kind, broker, vhost), selection)
         return sorted(name for name, detail in matches if not dead_letters or is_dead_letter_detail(detail))
 
+    def list_queue_details(self, broker: str, vhost: str, selection: NameSelection) -> list[QueueDetail]:
+        matches = _iter_matches("queue", self._list_vhosts("queue", broker, vhost), selection)
+        return [decode_queue_detail(detail) for _, detail in matches]
+
     def find_warning(self, kind: str, broker: str, vhost: str, selection: NameSelection, entry: str = "pattern") -> str:
         """Return a warning about the patterns that match nothing, or "". `entry` is what holds the patterns."""
         if broker and not any(filter_names(broker, self._brokers)):
@@ -48,8 +55,9 @@ class PatternCheck:
         if vhost and not vhosts and not self._list_vhosts("vhost", broker, vhost):
             return _describe("vhost", vhost, place, explain_pattern_mistake(vhost, entry))
         place = f' in vhost "{vhost}"{place}' if vhost else place
-        if warning := _describe_unmatched(kind, place, selection, vhosts):
-            return warning
+        if warnings := list(islice(_iter_warnings(kind, place, selection, vhosts), _MAX_WARNINGS + 1)):
+            more = ["More patterns match nothing."] if len(warnings) > _MAX_WARNINGS else []
+            return " ".join(warnings[:_MAX_WARNINGS] + more)
         if not selection.is_one_pattern and not any(_iter_matches(kind, vhosts, selection)):
             return f"Every matching {kind}{place} is excluded or skipped."
         return ""
@@ -81,19 +89,20 @@ def _iter_matches(kind: str, vhosts: list[_Details], selection: NameSelection) -
                 yield name, details[name]
 
 
-def _describe_unmatched(kind: str, place: str, selection: NameSelection, vhosts: list[_Details]) -> str:
-    warnings: list[str] = []
-    for pattern in (*(selection.include or ["*"]), *selection.exclude):
-        # An exclusion may be meant for future queues, so it gets a warning only if its syntax looks wrong.
-        if pattern in selection.exclude and not explain_pattern_mistake(pattern):
-            continue
-        if any(True for names in vhosts for _ in filter_names(pattern, names)):
-            continue
-        if len(warnings) == _MAX_WARNINGS:
-            return " ".join([*warnings, "More patterns match nothing."])
-        advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, set().union(*vhosts))
-        warnings.append(_describe(kind, pattern, place, advice))
-    return " ".join(warnings)
+def _iter_warnings(kind: str, place: str, selection: NameSelection, vhosts: list[_Details]) -> Iterator[str]:
+    for pattern in (*selection.include, *selection.exclude):
+        if "[^" in pattern:
+            yield f'In a glob, [^ doesn\'t negate a set. Use "{pattern.replace("[^", "[!")}".'
+    for pattern in selection.include or ["*"]:
+        if not any(True for names in vhosts for _ in filter_names(pattern, names)):
+            advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, set().union(*vhosts))
+            yield _describe(kind, pattern, place, advice)
+    is_included = NameSelection(selection.include).build_name_matcher()
+    included = {name for names in vhosts for name in filter(is_included, names)} if selection.exclude else set()
+    for pattern in selection.exclude:
+        if not any(filter_names(pattern, included)):
+            advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, included) or _WHOLE_NAMES
+            yield f'"{pattern}" excludes no selected {kind}{place}. {advice}'
 
 
 def _describe(kind: str, pattern: str, place: str, advice: str) -> str:

@@ -121,23 +121,23 @@ EVERYTHING: Final = NameSelection()
 
 def is_work_queue(name: str, detail: bytes) -> bool:
     """Return False for a dead-letter, retry or temporary queue. `detail` is the queue's stored `QueueDetail`."""
-    queue = _decode_detail(detail)
+    queue = decode_queue_detail(detail)
     is_retry = queue.waits or queue.delays_in_worker or is_delay_queue(name)
     return not (queue.is_confirmed_dead_letter_queue or is_retry or is_temporary_queue(name, queue))
 
 
 def is_meant_to_wait(detail: bytes) -> bool:
     """Return whether old messages are normal for a queue: dead letters, or Dramatiq's delayed tasks."""
-    queue = _decode_detail(detail)
+    queue = decode_queue_detail(detail)
     return queue.is_confirmed_dead_letter_queue or queue.delays_in_worker
 
 
 def is_dead_letter_detail(detail: bytes) -> bool:
-    return _decode_detail(detail).is_dead_letter_queue
+    return decode_queue_detail(detail).is_dead_letter_queue
 
 
 @lru_cache(maxsize=50_000)
-def _decode_detail(detail: bytes) -> QueueDetail:
+def decode_queue_detail(detail: bytes) -> QueueDetail:
     try:
         return msgspec.json.decode(detail or b"{}", type=QueueDetail)
     except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown

@@ -79,7 +79,7 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
         ("- name: x\n  measure: ready\n  above: many", "Line 3: above"),
         (
             "- name: x\n  kind: node\n  measure: fd_share\n  above: 80",
-            "fd_share is a ratio between 0 and 1. Write 0.8 or 80%.",
+            "fd_share is at most 100%. Write a percentage such as 80%.",
         ),
         ("- just text", "A rule must be a mapping of fields"),
         ("[" * 5000, "nested too deeply"),

@@ -37,13 +37,24 @@ def test_matches_are_counted_and_each_pattern_is_checked(shop: Broker) -> None:
     assert read_matches(root, exclude="*.secret, orders.0", work_queues_only="1", broker=shop.pk, by_id="1") == (
         "Matches 6 queues: orders.1, orders.2, orders.3, orders.4, orders.5 and 1 more"
     )
-    assert read_matches(root, include="orders.1, Orders.2", exclude="future, ^x", broker="sh*") == (
+    assert read_matches(root, include="orders.1, Orders.2", exclude="^x", broker="sh*") == (
         'Matches 1 queue: orders.1 No known queue on broker "sh*" matches "Orders.2". Patterns are case-sensitive. '
-        'No known queue on broker "sh*" matches "^x". Patterns are globs, not regular expressions. Use "x*".'
+        '"^x" excludes no selected queue on broker "sh*". Patterns are globs, not regular expressions. Use "x*".'
     )
     assert read_matches(root, include="*.dlq", work_queues_only="1") == "Every matching queue is excluded or skipped."
     assert read_matches(root, kind="node") == "Matches 1 node: rabbit@a"
     assert "at most 1,000 names" in read_matches(root, include="a," * 1001)
+
+
+def test_exclusion_that_excludes_nothing_gets_a_warning(shop: Broker) -> None:
+    root = make_user("root", Role.ADMINISTRATOR)
+    for pattern in ("dlq", ".dlq", "*.dlq *.test"):
+        assert f'"{pattern}" excludes no selected queue. A pattern must match' in read_matches(root, exclude=pattern)
+    assert "excludes no selected queue. Patterns are case-sensitive." in read_matches(root, exclude="*.DLQ")
+    assert "excludes no selected queue" in read_matches(root, include="orders.?", exclude="*.dlq")
+    assert "excludes no" not in read_matches(root, exclude="*.dlq")
+    for field in ("include", "exclude"):
+        assert 'Use "orders.[!d]*".' in read_matches(root, **{field: "orders.[^d]*"})
 
 
 def test_hidden_objects_look_like_missing_ones(shop: Broker) -> None:

@@ -61,6 +61,7 @@ _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 _FORM_NAMES = {"object": "include", "above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
 # A rate is measured over about 10 seconds, so without a window every burst or pause would cross the threshold.
 _RATE_UNITS, _RATE_WINDOW = {"messages/s", "count/s"}, "5m"
+_UNIT_HINT = "A number without a unit is minutes."
 # The fields that previews send in their URL. A new channel's fields have secrets.
 _PREVIEWED = "#rule-form [name]:not([name^='channel-']):not([name='csrfmiddlewaretoken']):not([name='note'])"
 # Choosing an object type, a metric or a comparison replaces the fields that depend on it.
@@ -89,10 +90,10 @@ class RuleForm(SelectionForm):
     broker = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 200})
     dead_letters = fields.Checkbox("Dead-letter queues only")
     threshold = fields.Text(attrs={"aria-label": "Threshold"})
-    window = fields.Minutes(default_ms=0, hint="", example="no averaging", attrs={"class": "grow"})
+    window = fields.Minutes(default_ms=0, hint=_UNIT_HINT, example="no averaging", attrs={"class": "grow"})
     sum = fields.Checkbox("Compare the sum of the selection", "Each broker gets one alert.")
     clear = fields.Text(example="the threshold")
-    resolve_after = fields.Minutes("Resolve after", default_ms=None, hint="", example="1 to 2 minutes")
+    resolve_after = fields.Minutes("Resolve after", default_ms=None, hint=_UNIT_HINT, example="1 to 2 minutes")
     labels = fields.Text("Labels", "For Alertmanager and webhooks, one per line.", rows=2, example="service=checkout")
     severity = fields.OpenChoice(choices=list(ALERT_SEVERITIES.items()), widget=forms.RadioSelect({"class": "vh"}))
     notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
@@ -144,7 +145,7 @@ class RuleForm(SelectionForm):
                 "Forecast", choices=_PREDICT | {predict: _PREDICT.get(predict, f"Value in {predict}")}
             ),
             "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
-            "for": fields.Minutes(default_ms=0, hint="A number without a unit is minutes.", attrs={"class": "grow"}),
+            "for": fields.Minutes(default_ms=0, hint=_UNIT_HINT, attrs={"class": "grow"}),
             "on_missing": fields.OpenChoice("Missing data", choices=self._list_missing_data_choices()),
         }
         self.fields["include"].label = f"{self.kind.capitalize()}s"
@@ -187,7 +188,7 @@ class RuleForm(SelectionForm):
         )
 
     def list_warnings(self) -> list[str]:
-        """Return the rule's warnings, and those about the form's defaults and percentages typed as fractions."""
+        """Return the rule's warnings, and those about the form's defaults and numbers that may have another unit."""
         if self.document is None or self.rule is None:
             return []
         warnings = list_rule_warnings(self.document)
@@ -201,6 +202,10 @@ class RuleForm(SelectionForm):
                 text, share = self.data.get(name, "").strip(), self.cleaned_data[name]
                 if share and 0 < share < 0.01 and "%" not in text and not self._is_field_unchanged(name):
                     warnings.append(f"{text} is read as {text}%. If you meant {share * 10_000:g}%, write that instead.")
+        for name in ("window", "for", "resolve_after"):
+            text = self.data.get(name, "").strip()
+            if text.isdecimal() and float(text) > 60:
+                warnings.append(f"{text} is read as {text} minutes. If you meant seconds, write {text}s.")
         return warnings
 
     @property
@@ -249,6 +254,10 @@ class RuleForm(SelectionForm):
             # The field shows the text with its error.
             return text
         return self.scale.format_for_input(float(value))
+
+    def clean_name(self) -> str:
+        """Replace no-break and repeated spaces, which would let two rules have names that look the same."""
+        return " ".join(self.cleaned_data["name"].split())
 
     def clean_threshold(self) -> float | None:
         """Convert the threshold from the unit that the form shows to the metric's base unit, such as bytes."""

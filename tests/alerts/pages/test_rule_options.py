@@ -6,11 +6,13 @@ import pytest
 
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
-from brokers.alerts.rule_warnings import find_threshold_warning
+from brokers.alerts.rule_warnings import find_threshold_warning, list_rule_warnings
 from brokers.core.text.formats import format_percent
+from brokers.metrics.series.metrics import Kind
+from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook
-from tests.support.builders import make_user
+from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
 from tests.support.warren.pages import Page, signed_in
 
@@ -121,6 +123,48 @@ def test_implausible_values_warn_before_and_after_saving(admin):
 )
 def test_files_and_the_api_warn_only_about_implausible_thresholds(fields, warns):
     assert bool(find_threshold_warning(RuleDocument.model_validate({"name": "a", **fields}))) == warns
+
+
+def test_condition_that_cannot_work_for_the_selected_queues_gets_a_warning():
+    details = {
+        "orders": QueueDetail(),
+        "orders.dlq": QueueDetail(dead_letters_of=("orders",)),
+        "orders_error": QueueDetail(named_like_dlq=True),
+        "log": QueueDetail(type="stream"),
+    }
+    append_snapshot(make_broker(), {Kind.QUEUE: [snapshot_queue("shop", k, detail=v) for k, v in details.items()]})
+    published, growth = {"measure": "publish_rate", "above": 0}, {"measure": "growth", "above": 0}
+    for fields, expected in (
+        (published | {"object": "orders.dlq"}, "use growth above 0"),
+        (published | {"dead_letters": True}, "use growth above 0"),
+        (published | {"object": "orders_error"}, ""),
+        (published | {"object": "orders*"}, ""),
+        (growth | {"object": "orders.dlq"}, ""),
+        (growth | {"object": "log"}, "Streams have no growth"),
+        (growth | {"object": "orders", "dead_letters": True}, "none of its queues is a dead-letter queue"),
+        ({"measure": "consumer_state", "is": "stopped", "object": "*.dlq"}, "needs no consumers"),
+    ):
+        warnings = list_rule_warnings(RuleDocument.model_validate({"name": "a", **fields}))
+        assert [expected in warning for warning in warnings] == [True] * bool(expected), fields
+
+
+def test_durations_and_percentages_name_their_unit(admin):
+    form = Page.open(admin, "/alerts/rules/threshold", measure="publish_rate", include="orders")
+    assert form.text.count("A number without a unit is minutes.") == 2
+    for window, warns in (("300", True), ("300m", False), ("10", False)):
+        preview = Page.open(admin, "/alerts/rules/now", measure="publish_rate", window=window)
+        assert ("minutes. If you meant seconds, write" in preview.text) == warns
+    refused = Page.open(admin, "/alerts/rules/new", measure="failure_ratio").press("Save", threshold="150")
+    assert "failure_ratio is at most 100%. Write a percentage such as 80%." in refused.text
+
+
+def test_no_break_space_in_a_name_is_replaced_in_the_form_and_reported_in_a_file(admin):
+    form = Page.open(admin, "/alerts/rules/new", measure="ready")
+    form.press("Save", name="Order lag")
+    assert "already exists" in form.press("Save", name="Order\u00a0lag").text
+    document = RuleDocument(name="Order\u00a0lag", measure="ready", above=1)
+    assert document.name == "Order\u00a0lag"
+    assert "invisible character U+00A0" in list_rule_warnings(document)[0]
 
 
 def test_small_round_percentages_are_printed_exactly():
