@@ -126,8 +126,8 @@ def is_named_like_dead_letter_queue(name: str) -> bool:
 
 
 def strip_dead_letter_affix(name: str) -> str:
-    """Return `orders` for `orders.dlq` or `error.orders`."""
-    return _NAMED_LIKE.sub("", name)
+    """Return `orders` for `orders.dlq`, `error.orders` or `orders-error`."""
+    return _NAMED_LIKE.sub("", name) if is_named_like_dead_letter_queue(name) else _ERROR_SUFFIX.sub("", name)
 
 
 # Common names in 77 real definitions files: the suffixes .dlq, _dlq, .failed and .dead, and the prefix "dlq.".
@@ -141,6 +141,8 @@ _NAMED_LIKE = re.compile(
     r"|^(?:error|failed)$|(?:Dlq|DLQ|DeadLetters?)$|(?:^|[^a-z0-9])dead[^a-z0-9]?letter[^a-z0-9]?queue",
     re.IGNORECASE,
 )
+# Work queues have such names too, so `mailer-error` counts only if `mailer` exists.
+_ERROR_SUFFIX = re.compile(r"(?<!\blog)(?<!\blogs)-error$", re.IGNORECASE)
 # orders.retry, orders.wait.30s, delay_5m
 _NAMED_DELAY = re.compile(
     r"(?:^|[^a-z0-9])(?:wait|waiting|retry|retries|delay|delayed|backoff)"

@@ -97,3 +97,14 @@ def test_manual_classification_applies_immediately_and_survives_polls(
     operator.post(f"{url}dead", {"dead_letter_queue": "auto"})
     assert load_detail(broker, Kind.QUEUE, vhost, "dead").dead_letters_of == ("work",)
     assert AuditEntry.objects.filter(action="queue.dead_letter_override", outcome="done").count() == 3
+
+
+@pytest.mark.gate
+@pytest.mark.django_db(transaction=True)
+def test_error_suffix_with_a_hyphen_requires_a_namesake(any_broker: TestBroker, vhost: str, read: Poll) -> None:
+    expected = {"mailer": False, "mailer-error": True, "payment-error": False, "log": False, "log-error": False}
+    for name in expected:
+        any_broker.api("PUT", f"queues/{vhost}/{name}", {"durable": True})
+    broker = register(any_broker)
+    read(broker)
+    assert {name: load_detail(broker, Kind.QUEUE, vhost, name).is_dead_letter_queue for name in expected} == expected
