@@ -13,6 +13,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, register
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker
@@ -240,7 +241,10 @@ def test_vhost_settings_can_be_changed_and_undone(
 ) -> None:
     any_broker.api("PUT", f"vhosts/{vhost}", {"description": "The shop", "tags": "eu,live"})
     settings = Page.open(admin, f"/brokers/{shop.pk}/access/vhost", name=vhost).follow("Settings…")
-    page = settings.press("Save", tracing="1", default_queue_type="quorum")
+    asked = settings.press("Save", tracing="1", default_queue_type="quorum")
+    assert "This vhost has 1 classic queue: mails." in asked.text
+    assert any_broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
+    page = asked.press("Set vhost")
     assert f"Vhost {vhost} was saved." in page.text
     assert "tracing is on" in page.text
     saved = any_broker.api("GET", f"vhosts/{vhost}")
@@ -249,6 +253,26 @@ def test_vhost_settings_can_be_changed_and_undone(
         assert "Queues are quorum by default" in page.text
     assert "tracing is on" not in page.press("Undo").text
     assert any_broker.api("GET", f"vhosts/{vhost}")["tracing"] is False
+
+
+def test_dry_run_counts_the_queues_of_the_old_default_type(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
+    any_broker.api("PUT", f"queues/{vhost}/replies", {"durable": True, "auto_delete": True})
+    any_broker.api("PUT", f"queues/{vhost}/jobs", {"durable": True, "arguments": {"x-queue-type": "quorum"}})
+    # An administrator can change a vhost without having permissions in it.
+    any_broker.api("DELETE", f"permissions/{vhost}/{any_broker.username}")
+    api = make_api_client(make_user("ada", Role.ADMINISTRATOR))
+
+    def set_vhost(**fields: object) -> dict:
+        response = api.call("POST", f"/brokers/{shop.pk}/operations/vhost.set", {"vhost": vhost, **fields})
+        assert response.status_code == 200, response.content
+        return response.json()
+
+    [note] = set_vhost(default_queue_type="quorum", dry_run=True)["preview"]["notes"]
+    assert note.startswith("This vhost has 1 classic queue: mails.")
+    for unchanged in ({"default_queue_type": "classic"}, {"description": "Shop"}):
+        assert set_vhost(**unchanged, dry_run=True)["preview"]["notes"] == []
+    # Scripts need no confirmation.
+    assert "was saved" in set_vhost(default_queue_type="quorum")["sentence"]
 
 
 def test_form_warns_about_a_trailing_space(shop: Broker, admin: Client, vhost: str) -> None:

@@ -27,6 +27,7 @@ from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError
 from dashboard.operations.queries.effects import (
     add_delivery_limit_warning,
     describe_collected_messages,
+    describe_default_queue_type_change,
     describe_deletion_side_effects,
     describe_policy_caveats,
     describe_running_taps,
@@ -223,7 +224,9 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
         undo = f"Undo restores the {operation.kind.replace('_', ' ')} settings, but not the messages."
     # A connection's name is two addresses and an arrow, which nobody can type.
     name = "close" if operation.kind == "connection" else describe_changed_object(step.values)
-    return replace(counted, undo=undo, typed=name if counted.needs_confirmation else "")
+    counted = replace(counted, undo=undo, typed=name if counted.needs_confirmation else "")
+    warning = describe_default_queue_type_change(counter.calls, change)
+    return replace(counted, notes=(*notes, warning), always=True) if warning else counted
 
 
 def _describe_result(change: Change, row: AuditStep) -> str:

@@ -1,4 +1,4 @@
-"""Describes the side effects of a deletion and whether it can be undone."""
+"""Describes the side effects of an operation and whether it can be undone."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.auto_scans.collected import load_collected_counts
 from brokers.messages.tap.release import UNBINDING_OPERATIONS
 from brokers.messages.tap.slots import list_tapped_vhosts
+from brokers.rabbitmq.definitions.export import fetch_default_queue_type
+from brokers.rabbitmq.definitions.settings import normalize_queue_type
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
@@ -80,6 +82,32 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
         yield "A temporary or auto-delete source queue is deleted too. Warren can only count queues on this broker."
     if kind == "federation_upstream":
         yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
+
+
+def describe_default_queue_type_change(calls: OperationCalls, change: Change) -> str:
+    """Return a warning if a vhost's new default queue type affects existing queues, or else "". Raises BrokerError."""
+    new = change.body.get("default_queue_type")
+    if change.operation.name != "vhost.set" or change.record is None or not new:
+        return ""
+    old = normalize_queue_type(change.record.get("default_queue_type")) or fetch_default_queue_type(calls.client)
+    if old == new:
+        return ""
+    queues = calls.fetch_json("queues", change.values["vhost"], disable_stats="true") or ()
+    # The default doesn't apply to transient, exclusive and auto-delete queues.
+    names = sorted(
+        queue["name"]
+        for queue in queues
+        if queue.get("type") == old
+        and queue.get("durable")
+        and not (queue.get("exclusive") or queue.get("auto_delete"))
+    )
+    if not names:
+        return ""
+    return (
+        f"This vhost has {format_count_with_noun(len(names), f'{old} queue')}: {format_name_list(names)}. "
+        f"Clients that declare an existing {old} queue without a type can then fail with PRECONDITION_FAILED (406). "
+        f"Set x-queue-type to {old} in those clients first."
+    )
 
 
 def describe_policy_caveats(change: Change, *, drops_messages: bool) -> Iterator[str]:
