@@ -11,6 +11,7 @@ from tests.support.rabbitmq.own_broker import run_own_broker
 from tests.support.rabbitmq.versions import VERSIONS
 from tests.support.servers.certificates import make_certificate
 from tests.support.servers.services import free_port
+from tests.support.waiting import wait_until
 from tests.support.warren.detectors import run_detector
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
@@ -56,3 +57,27 @@ def test_an_expiring_certificate_is_reported_until_it_is_renewed(version, tmp_pa
         for days in (14, 80):
             issue((-1, days))
             assert run_detector(DETECTOR, row).findings == []
+
+
+def test_certificates_are_checked_after_the_health_check_fails(tmp_path):
+    """Without a CA file, RabbitMQ 3.13 returns 500 once a certificate is due."""
+    amqps_port, https_port = free_port(), free_port()
+    config = [f"listeners.ssl.1 = 127.0.0.1:{amqps_port}", f"management.ssl.port = {https_port}"]
+    config.append("management.ssl.ip = 127.0.0.1")
+    for prefix, days in (("ssl_options", 2), ("management.ssl", 1)):
+        pair = make_certificate("rabbit", "127.0.0.1", days=(-80, days))
+        for setting, text in (("certfile", pair.cert_pem), ("keyfile", pair.key_pem)):
+            (path := tmp_path / f"{prefix}.{setting}").write_text(text)
+            config.append(f"{prefix}.{setting} = {path}")
+    with run_own_broker("3.13", tmp_path / "rabbitmq", config="\n".join(config)) as broker:
+        wait_until(lambda: "amqp/ssl" in str(broker.api("GET", "overview")["listeners"]), 60, "AMQPS is listening")
+        for name, url, place in (
+            ("plain", broker.management, "the AMQPS port"),
+            ("secure", f"https://127.0.0.1:{https_port}", "the management URL"),
+        ):
+            user = {"username": broker.username, "password": broker.password}
+            row = services.add_broker(services.BrokerInput(name=name, management_url=url, ca_pem=pair.cert_pem, **user))
+            append_snapshot(row, {})
+            result = run_detector(DETECTOR, row)
+            assert "500" in result.error
+            assert [(one.severity, place in one.detail) for one in result.findings] == [("critical", True)]

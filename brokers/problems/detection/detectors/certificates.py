@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import msgspec
@@ -15,10 +16,13 @@ from brokers.findings.finding import Finding
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.reading import clean_name, get_api
 from brokers.problems.detection.detector import Context, Detector, Result, Schedule
+from brokers.rabbitmq.amqp.address import find_amqp_address
 from brokers.rabbitmq.connect.handshake import Certificate, perform_tls_handshake
 from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.errors import BrokerError, ServerSideError
 from brokers.rabbitmq.http.deadline_sockets import resolve_host
 from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.cluster import CERTIFICATE_CHECK, HealthCheck
 
 # Automatic renewals usually happen with 30 days or a third of the lifetime left, so the warning comes after both.
@@ -31,7 +35,7 @@ _CHECKS_PER_NODE: Final = 5
 
 
 class _Place(NamedTuple):
-    """Where a certificate is used. `node` is empty for the management URL, which may be a proxy's."""
+    """Where a certificate is used. `node` is empty for the result of a handshake, which may be a proxy's."""
 
     node: str
     listener: str
@@ -51,8 +55,15 @@ class _State(msgspec.Struct):
 def detect(context: Context) -> Result:
     api = get_api(context.broker)
     known = context.load_state(_State).expiries
-    expiries = {}
-    for place, ends_ms in _list_expiries(api.run_health_check(CERTIFICATE_CHECK) or HealthCheck()):
+    expiries, error = {}, ""
+    certificates = {"the management URL": _fetch_certificate(api.endpoint)}
+    try:
+        check = api.run_health_check(CERTIFICATE_CHECK)
+    except ServerSideError as failure:
+        # On some versions, the check fails if a certificate is due and its listener has no CA file.
+        check, expiries, error = None, dict(known), f"{failure.detail} {failure.remedy}".strip()
+        certificates["the AMQPS port"] = _fetch_amqps_certificate(api)
+    for place, ends_ms in _list_expiries(check or HealthCheck()):
         before = known.get(place, _Expiry(ends_ms))
         # RabbitMQ doesn't report a certificate's lifetime, but a renewal reveals it.
         is_renewed = ends_ms > before.ends_ms and not place.is_ca
@@ -64,12 +75,14 @@ def detect(context: Context) -> Result:
         expiry.missed_checks += 1
         if place.node not in responded and expiry.missed_checks <= _CHECKS_PER_NODE * other_nodes:
             expiries[place] = expiry
-    if certificate := _fetch_certificate(api.endpoint):
+    for listener, certificate in certificates.items():
+        if certificate is None:
+            continue
         lifetime_ms = (certificate.ends - certificate.starts).total_seconds() * 1000
         served = _Expiry(round(certificate.ends.timestamp() * 1000), _compute_warning_ms(lifetime_ms))
         expiries |= {place: served for place, one in expiries.items() if one.ends_ms == served.ends_ms}
-        expiries[_Place("", "the management URL")] = served
-    return Result(list(_build_findings(expiries, context.now_ms)), state=_State(expiries))
+        expiries[_Place("", listener)] = served
+    return Result(list(_build_findings(expiries, context.now_ms)), error=error, state=_State(expiries))
 
 
 def _compute_warning_ms(lifetime_ms: float) -> float:
@@ -103,6 +116,17 @@ def _fetch_certificate(endpoint: Endpoint) -> Certificate | None:
     except OSError as error:
         raise translate_network_error(error, endpoint.management_url, _TIMEOUT_S) from error
     return perform_tls_handshake(endpoint, addresses, _TIMEOUT_S).certificate
+
+
+def _fetch_amqps_certificate(api: Management) -> Certificate | None:
+    urls = tuple(url for url in api.endpoint.amqp_urls if url.startswith("amqps:"))
+    # `amqp_external` requires a TLS listener. Warren doesn't sign in, so the certificate needs no verification.
+    endpoint = replace(api.endpoint, amqp_urls=urls, amqp_external=True, verify=False)
+    try:
+        address = find_amqp_address(endpoint, api.fetch_overview, "")
+        return _fetch_certificate(replace(endpoint, management_url=f"https://{address.host_and_port}"))
+    except BrokerError:
+        return None  # the health check's error is reported
 
 
 def _build_findings(expiries: dict[_Place, _Expiry], now_ms: int) -> Iterator[Finding]:
