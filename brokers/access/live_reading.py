@@ -52,10 +52,9 @@ def fetch_live_access(broker: Broker, access: AccessIndex) -> LiveAccess:
                 _list_mqtt_subscriptions(broker, limited), _fetch_consumers(api, limited), _fetch_links(api, changed)
             ):
                 consumed[name].add(queue)
-            if any(one.protocol == "stream" for one in connections):
-                publishers = frozenset(
-                    (one.user, one.queue.vhost, one.queue.name) for one in api.list_all_stream_publishers()
-                )
+            if any(one.protocol == "stream" and (one.user, one.vhost) in connected_ms for one in connections):
+                streams = api.list_all_stream_publishers()
+                publishers = frozenset((one.user, one.queue.vhost, one.queue.name) for one in streams)
         except BrokerError as failure:
             error = failure.detail
         clients = find_live_clients(access, connections, consumed)

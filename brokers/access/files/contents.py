@@ -69,7 +69,9 @@ class Contents:
         reasons = {name: explain(value) for name, value in values.items()}
         reasons |= {"user": explain(user or None), "vhost": explain(vhost or None)}
         known = [None if reasons[name] else str(value) for name, value in (("user", user), ("vhost", vhost))]
-        self.unresolved += (Unresolved(place, f"{name} {why}", *known[:2]) for name, why in reasons.items() if why)
+        self.unresolved += (
+            Unresolved(place, f"{name} {why}", known[0], known[1]) for name, why in reasons.items() if why
+        )
         if any(reasons[name] for name in values):
             return
         key, texts = (_name(place, "user", user), _name(place, "vhost", vhost)), dict(map(_as_text, values.items()))

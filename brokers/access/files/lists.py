@@ -83,12 +83,12 @@ class ListReader:
             if not explain(names["user"]):
                 self._users.append((entry.place, str(names["user"])))
         if read_patterns(entry):
-            self._read_permission(entry, **names)
+            self._read_permission(entry, names["user"], names["vhost"])
         for key in (*_NESTED, "vhosts" if kind == "user" else "users"):
             for one in entry.get(key).iter_entries():
-                own = {key[:-1]: one.fields.get("name")} if key not in _NESTED else {}
+                own = names if key in _NESTED else names | {key[:-1]: one.fields.get("name")}
                 for permission in list(one.get("permissions").iter_entries()) or [one]:
-                    self._read_permission(permission, **names | own, place=entry.place)
+                    self._read_permission(permission, own["user"], own["vhost"], entry.place)
 
     def _read_permission(self, entry: Node, user: object, vhost: object, place: str = "") -> None:
         self._contents.claim(entry.value)

@@ -80,7 +80,7 @@ class _Loader(yaml.BaseLoader):
 
     budget: Budget
 
-    def construct_scalar(self, node: yaml.ScalarNode | yaml.MappingNode) -> str:
+    def construct_scalar(self, node: yaml.ScalarNode) -> str:
         # Another tool replaces a tagged value, such as Ansible's !vault.
         is_tagged = node.tag.startswith("!") and node.tag != "!unsafe"
         return f"{{{{ {node.tag} }}}}" if is_tagged else str(super().construct_scalar(node))
@@ -103,6 +103,6 @@ def parse_yaml(text: str, budget: Budget) -> list[Any]:
     """Return the documents. Raises FileError and PyYAML's errors."""
     loader, documents = _Loader(text), []
     loader.budget = budget
-    while loader.check_data():
+    while loader.check_data():  # type: ignore[no-untyped-call]
         documents.append(loader.get_data())
     return documents

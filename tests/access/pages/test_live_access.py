@@ -52,7 +52,7 @@ def test_user_of_an_external_backend_is_unknown(shop, of_mail, consume):
 def test_namesake_is_a_finding_only_if_it_connected_before_a_revocation(
     shop, operator, consume, monkeypatch, connected, is_revoked
 ):
-    monkeypatch.setattr("brokers.access.live.list_external_auth_backends", lambda _: ("LDAP",))
+    monkeypatch.setattr("brokers.access.live_reading.list_external_auth_backends", lambda _: ("LDAP",))
     permitted = {Key(RecordKind.PERMISSIONS, "billing", "mail"): {"configure": "", "write": "", "read": ".*"}}
     record_access_changes(shop, permitted)
     record_access_changes(shop, {})
