@@ -226,7 +226,8 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     name = "close" if operation.kind == "connection" else describe_changed_object(step.values)
     counted = replace(counted, undo=undo, typed=name if counted.needs_confirmation else "")
     warning = describe_default_queue_type_change(counter.calls, change)
-    return replace(counted, notes=(*notes, warning), always=True) if warning else counted
+    # The undo text of vhost.set is about new vhosts.
+    return replace(counted, notes=(*notes, warning), always=True, undo="") if warning else counted
 
 
 def _describe_result(change: Change, row: AuditStep) -> str:

@@ -105,8 +105,8 @@ def describe_default_queue_type_change(calls: OperationCalls, change: Change) ->
         return ""
     return (
         f"This vhost has {format_count_with_noun(len(names), f'{old} queue')}: {format_name_list(names)}. "
-        f"Clients that declare an existing {old} queue without a type can then fail with PRECONDITION_FAILED (406). "
-        f"Set x-queue-type to {old} in those clients first."
+        f"With {new} as the default, clients that declare an existing {old} queue without a type can fail with "
+        f"PRECONDITION_FAILED (406). Set x-queue-type to {old} in those clients first."
     )
 
 
