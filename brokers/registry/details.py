@@ -50,7 +50,7 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     # Problems with this queue's own dead-letter route, or with its role as a dead-letter queue.
     dead_letter_faults: tuple[DeadLetterProblem, ...] = msgspec.field(default=(), name="letter_faults")
     named_like_dlq: bool = False
-    # No queue exists that it could be named after, such as `orders` for `orders_error`.
+    # The name is only a guess: it has no queue to be named after, such as `orders` for `orders_error`, or is ambiguous.
     lacks_namesake: bool = False
     # Its bindings also bring ordinary messages, so receiving dead letters doesn't make it a dead-letter queue.
     fed_by_publishers: bool = False

@@ -229,12 +229,13 @@ def _encode_queue_details(
         library = libraries.recognize(name, draft, stored)
         namesake = strip_dead_letter_affix(name.name)
         has_namesake = namesake != name.name and (name.vhost, namesake) in drafts
-        lacks_namesake = draft.named_like_dlq and not has_namesake
+        # `mailer-error` is only a guess even with `mailer`.
+        lacks_namesake = draft.named_like_dlq != has_namesake
         # A release that recognizes more names must not reclassify a known work queue by its name alone.
         stays_work_queue = lacks_namesake and stored.type is not None and not stored.named_like_dlq
         detail = msgspec.structs.replace(
             draft,
-            named_like_dlq=has_namesake or (draft.named_like_dlq and not stays_work_queue),
+            named_like_dlq=(draft.named_like_dlq or has_namesake) and not stays_work_queue,
             lacks_namesake=lacks_namesake,
             fed_by_publishers=part.fed_by_publishers,
             dead_letters_of=part.sources.names,

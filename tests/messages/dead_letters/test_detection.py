@@ -108,3 +108,4 @@ def test_error_suffix_with_a_hyphen_requires_a_namesake(any_broker: TestBroker, 
     broker = register(any_broker)
     read(broker)
     assert {name: load_detail(broker, Kind.QUEUE, vhost, name).is_dead_letter_queue for name in expected} == expected
+    assert not load_detail(broker, Kind.QUEUE, vhost, "mailer-error").is_confirmed_dead_letter_queue
