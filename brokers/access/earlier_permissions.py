@@ -33,6 +33,9 @@ class EarlierPermissions:
 
     def was_revoked(self, question: Question) -> bool:
         """Return whether the user lost the permission for an operation after it connected."""
+        if question.operation == "queue.bind" and not question.queue:
+            # Binding any queue requires read on the exchange's name, as purging does on a queue's.
+            question = Question(question.user, question.vhost, "queue.purge", question.exchange)
         allowed = [
             decide_access(access if question.routing_key else replace(access, topics={}), question).allowed is not False
             for access in self.versions.get((question.user, question.vhost), ())

@@ -23,6 +23,9 @@ REVOKED_ACCESS: Final = "revoked_access"
 CONNECTIONS_UNKNOWN: Final = "connections_unknown"
 _READS: Final = frozenset({"basic.consume", "basic.get", "queue.purge"})
 _NAMED_USERS: Final = 20
+_UNRECORDED: Final = (
+    "These users connected before the permission history starts, and may still have permissions that were removed: {}."
+)
 _STILL_CACHED: Final = "Its open connections may still have the permission."
 
 
@@ -94,13 +97,17 @@ class LiveAccess:
 
     def decide(self, question: Question) -> AccessDecision | None:
         """Return what the user's open connections can do that permissions refuse, if anything."""
-        stream = question.operation == "basic.publish" and not question.exchange and question.queue
+        stream = (
+            question.operation == "basic.publish" and not question.exchange and (question.queue or question.routing_key)
+        )
         if (question.user, question.vhost, stream) in self.stream_publishers:
             return AccessDecision(True, (f"{question.user} is publishing to {stream!r} over the stream protocol.",))
         client = self.clients.get((question.user, question.vhost))
         decision = client.decide(question) if client else None
         if decision is None and self.earlier.was_revoked(question):
             return AccessDecision(None, (f"{question.user} connected before it lost this permission.", _STILL_CACHED))
+        if decision is None and (question.user, question.vhost) in self.namesakes:
+            return AccessDecision(None, (f"{question.user} is connected, and an external backend may allow this.",))
         return decision
 
     def annotate(self, question: Question, decision: AccessDecision) -> AccessDecision:
@@ -116,17 +123,22 @@ class LiveAccess:
         return client is not None and client.is_external
 
     def describe_gaps(self, vhost: str, denied: Iterable[str]) -> str:
-        """Return why users that permissions deny may have access anyway, or "" if that is ruled out."""
-        return f"{self.note} {self.describe_doubts({(user, vhost) for user in denied})}".strip()
+        """Return why users that an answer denies may have access anyway, or "" if that is ruled out."""
+        users = format_users(user for user in denied if (user, vhost) in self.earlier.unrecorded)
+        return f"{self.note} {users and _UNRECORDED.format(users)}".strip()
 
-    def describe_doubts(self, places: set[Place]) -> str:
-        """Return which of these users may have connections with permissions that Warren never saw, and why."""
+    def describe_doubts(self, vhost: str = "", user: str = "") -> str:
+        """Return which connected users may have other permissions than their current ones, and why."""
         causes = (
-            (places & self.namesakes, "an external backend may have authorized them"),
-            (places & self.earlier.unrecorded - self.namesakes, "they are older than the permission history"),
+            (self.earlier.versions, "These users connected before their permissions changed: {}."),
+            (self.earlier.unrecorded, _UNRECORDED),
+            (self.namesakes, "An external backend may have authorized these connected users: {}."),
         )
-        named = ((format_users(user for user, _ in found), why) for found, why in causes if found)
-        return " ".join(f"Open connections of {users} may have other permissions: {why}." for users, why in named)
+        named = (
+            (format_users(name for name, place in places if vhost in {"", place} and user in {"", name}), text)
+            for places, text in causes
+        )
+        return " ".join(text.format(users) for users, text in named if users)
 
     def restrict_to_vhosts(self, vhosts: Collection[str]) -> LiveAccess:
         """Return what a member of only these vhosts may see. A broker's error can name hosts and other users."""

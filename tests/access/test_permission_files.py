@@ -123,6 +123,10 @@ TERRAFORM = json.dumps(
         f"base: &base {json.dumps(PATTERNS)}\nusers:\n- name: billing\n  permissions: [{{<<: *base, vhost: shop}}]",
         yaml.safe_dump({"vhosts": [{"name": "shop", "permissions": [{"user": "billing", **PATTERNS}]}]}),
         ANSIBLE,
+        yaml.safe_dump({"vhosts": [{"name": "shop"}], "rabbitmq_users_extra": [ROW], "timeouts": {"read": "5s"}}),
+        yaml.safe_dump(
+            {"terraform_version": "1", "vhosts": [{"name": "shop", "users": [{"name": "billing", **PATTERNS}]}]}
+        ),
         r"- rabbitmq_user: name=billing vhost=shop configure_priv='' write_priv=^(a|b)\.x$ read_priv='/^orders/'",
         yaml.safe_dump([{"action": "rabbitmq_user user=billing vhost=shop", "args": PATTERNS}]),
         yaml.safe_dump([{"rabbitmq_user": "user=billing vhost=shop"}, {"rabbitmq_user": ROW}]),
@@ -189,6 +193,15 @@ def test_other_file_is_named(text: str, error: str) -> None:
         ("- rabbitmq_user: user=b\n- command: rabbitmqctl set_permissions a .* .* .*", "line 2", "looks like"),
         ("- rabbitmq_user: user=b\n- uri: {url: 'http://mq/api/permissions/%2F/a'}", "line 2", "looks like"),
         ("rabbitmq_users:\n- {user: a, vhost: /, read_priv: .*}", "line 2", "configure is not set"),
+        (
+            "- rabbitmq_user: user=a read_priv=.*\n- rabbitmq_user: user=a state=absent\n  when: b",
+            "line 2",
+            "deletes a",
+        ),
+        ("- rabbitmq_user: user=b\n- rabbitmq_user: '{{ item }}'", "line 2", "arguments can't be read"),
+        ("- rabbitmq_user: user=a\n  args: '{{ grants }}'", "line 1", "arguments can't be read"),
+        ("- module_defaults: {rabbitmq_user: {}}\n  tasks: [rabbitmq_user: user=a]", "line 2", "module_defaults"),
+        ("vhosts: [{name: /}]\nrabbitmq_users: '{{ users }}'", "line 2", "a user is the placeholder"),
         ("rabbitmq_users:\n- {user: a, password: b}", "line 2", "role's or chart's defaults"),
         (OPERATOR.replace("shop", "/").replace("{name: login}\ndata", "{name: b}\ndata"), "line 11", "Secret 'login'"),
         (OPERATOR.replace("shop", "/").replace("importCredentialsSecret", "b"), "line 11", "generated name"),

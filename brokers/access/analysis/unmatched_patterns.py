@@ -18,7 +18,7 @@ from brokers.registry.models import BrokerObject
 
 MATCHES_NOTHING: Final = "matches_nothing"
 # A denial such as `^$`, `(?!)` or `a^` names nothing.
-_DENIAL: Final = re.compile(r"(?:[\^$()|?!:.*]|\\[AZzBb])*|\w\^|\$\w")
+_DENIAL: Final = re.compile(r"(?:[\^$()|?!:.*\[\]]|\\[AZzBbsS]|\{0\})*|\w\^|\$\w")
 # The names that RabbitMQ itself creates, or that exist without a declaration.
 _IMPLICIT: Final = (
     *BUILT_IN,

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from brokers.access.files.contents import Contents, Unresolved, explain
+from brokers.access.files.contents import Contents, Unknown, Unresolved, explain
 from brokers.access.files.nodes import Node
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 
@@ -15,6 +15,7 @@ _MODULE: Final = re.compile(r"(?:\w+\.\w+\.)?rabbitmq_(user|queue|exchange)")
 _ARGUMENT: Final = re.compile(r"""\s*+(\w++)=(?:"([^"]*+)"|'([^']*+)'|(?!["'])((?:\{\{[^{}]*+\}\}|\S)*+))(?=\s|$)""")
 _DENY: Final = "^$"
 _CONDITIONS: Final = "Tasks are read as if their `when` conditions were true."
+_INCLUDES: Final = re.compile(r"roles|(?:[\w.]+\.)?(?:include|(?:include|import)_(?:tasks|role|playbook))")
 
 
 class AnsibleReader:
@@ -22,9 +23,16 @@ class AnsibleReader:
         self._contents = contents
         # The users and vhosts whose permissions are only the module's defaults, which a later task may replace.
         self._defaults: set[tuple[str, str]] = set()
+        self._vhost: str | Unknown = "/"
 
     def read(self, task: Node) -> bool:
         """Return whether a mapping is a task of a RabbitMQ module."""
+        if not task.path.endswith("]"):
+            return False
+        if any(map(_INCLUDES.fullmatch, task.fields)):
+            self._contents.assumptions.add("Included tasks and roles aren't read.")
+        if any("rabbitmq" in module for module in task.get("module_defaults").fields):
+            self._vhost = Unknown("may come from module_defaults")
         if "when" in task.fields and "block" in task.fields:
             self._contents.assumptions.add(_CONDITIONS)
         found = _find_module(task)
@@ -42,7 +50,9 @@ class AnsibleReader:
         elif state != "absent":
             fields = arguments.fields
             exchange_type = arguments.get("exchange_type", "type").value
-            self._contents.add_object(task.place, kind, fields.get("name"), fields.get("vhost", "/"), exchange_type)
+            self._contents.add_object(
+                task.place, kind, fields.get("name"), fields.get("vhost", self._vhost), exchange_type
+            )
         return True
 
     def _read_user(self, arguments: Node, *, is_absent: bool) -> None:
@@ -57,21 +67,23 @@ class AnsibleReader:
             self._read_permission(arguments.place, user, entry, ("write", "read"))
 
     def _read_permission(self, place: str, user: object, entry: Node, names: tuple[str, ...]) -> None:
-        contents, vhost = self._contents, entry.fields.get("vhost", "/")
+        contents, vhost = self._contents, entry.fields.get("vhost", self._vhost)
         if not entry.fields:
             known = None if explain(user) else str(user)
-            contents.unresolved.append(Unresolved(place, f"a permission {explain(entry.value) or 'is text'}", known))
+            contents.unresolved.append(
+                Unresolved(place, f"a permission {explain(entry.value) or 'has no fields'}", known)
+            )
             return
         contents.claim(entry.value)
         given = {name: entry.get(f"{name}_priv", name).value for name in names}
         values = {name: _DENY if pattern is None else pattern for name, pattern in given.items()}
-        key = (str(user), str(vhost))
+        key = ("" if explain(user) else str(user), "" if explain(vhost) else str(vhost))
         if "configure" not in names:
             values["exchange"] = entry.fields.get("exchange", "amq.topic")
         elif key in self._defaults:
             contents.rows.pop(key, None)
             self._defaults.remove(key)
-        if "configure" in names and set(map(str, values.values())) == {_DENY}:
+        if "configure" in names and all(one == _DENY for one in values.values()):
             self._defaults.add(key)
         contents.add_permission(place, user, vhost, values)
 
@@ -79,9 +91,8 @@ class AnsibleReader:
         contents = self._contents
         if why := explain(user):
             contents.unresolved.append(Unresolved(place, f"the user to delete {why}", grants=False))
-        elif contents.tags.pop(str(user), None) is not None:
-            contents.rows = {key: row for key, row in contents.rows.items() if row.user != user}
-            contents.topics = {key: row for key, row in contents.topics.items() if row.user != user}
+        elif user in contents.tags:
+            contents.unresolved.append(Unresolved(place, f"this deletes {user}, which an earlier task adds", str(user)))
 
 
 def _find_module(task: Node) -> tuple[str, Node] | None:
@@ -92,11 +103,11 @@ def _find_module(task: Node) -> tuple[str, Node] | None:
         call = task.get("action", "local_action")
         calls.append((name, replace(call, value=rest)) if name else (call.get("module").text, call))
     for name, call in calls:
-        module, extra = _MODULE.fullmatch(name), task.get("args").fields
-        # A role can have a variable with a module's name.
-        if module and (call.fields or "=" in call.text or "args" in task.fields):
+        module, extra = _MODULE.fullmatch(name), task.get("args")
+        # A loop's item can have a field with a module's name.
+        if module and (call.fields or extra.value or "=" in call.text or explain(call.text)):
             given = call.fields or _split_arguments(call.text)
-            value = {} if given is None else extra | given
+            value = {} if given is None or extra.text else extra.fields | given
             return module[1], replace(call, value=value, line=task.line)
     return None
 

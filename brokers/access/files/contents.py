@@ -12,7 +12,9 @@ from brokers.rabbitmq.permissions.model import Definitions, Exchange, Permission
 
 UNNAMED: Final = "(unnamed)"
 # Jinja, Go and ERB templates, shell and Kubernetes variables, and values that SOPS encrypted.
-PLACEHOLDER: Final = re.compile(r"\{\{|\{%|<%|\$\{|\$\([A-Za-z]|\$[A-Z_]{2}|^\$[a-z]|^ENC\[|^__[A-Z_]+__$|^<[\w -]+>$")
+PLACEHOLDER: Final = re.compile(
+    r"\{\{|\{%|<%|(?<!\\)\$(?:\{|\([A-Za-z]|[A-Z_]{2})|^\$[a-z]|^ENC\[|^__[A-Z_]+__$|^<[\w -]+>$"
+)
 _QUOTED_CHARACTERS: Final = 60
 
 
@@ -72,12 +74,13 @@ class Contents:
         self.unresolved += (
             Unresolved(place, f"{name} {why}", known[0], known[1]) for name, why in reasons.items() if why
         )
-        if any(reasons[name] for name in values):
-            return
-        key, texts = (_name(place, "user", user), _name(place, "vhost", vhost)), dict(map(_as_text, values.items()))
+        key = (_name(place, "user", user), _name(place, "vhost", vhost))
+        # An unknown pattern is left empty, so that the others can be audited.
+        texts = {name: "" if reasons[name] else str(value) for name, value in values.items()}
+        is_whole = not any(reasons[name] for name in values)
         if "exchange" in texts:
-            self.topics[*key, texts["exchange"]] = TopicRow(*key, **texts)
-        elif self.rows.setdefault(key, row := PermissionRow(*key, **texts)) != row:
+            self.topics |= {(*key, texts["exchange"]): TopicRow(*key, **texts)} if is_whole else {}
+        elif self.rows.setdefault(key, row := PermissionRow(*key, **texts)) != row and is_whole:
             raise FileError(
                 f"The file has different permissions for the same user and vhost: {row.user} in {row.vhost}. "
                 "Check each of them in a separate file."
@@ -86,7 +89,7 @@ class Contents:
     def add_user(self, place: str, name: object, tags: object) -> None:
         listed = tags if isinstance(tags, list) else [tags or ""]
         unknown_tag = next(filter(None, map(explain, listed)), "")
-        for what, why in (("user", explain(name or None)), ("tags", unknown_tag)):
+        for what, why in (("user", explain(name or None)), ("a tag", unknown_tag)):
             if why:
                 self.unresolved.append(Unresolved(place, f"{what} {why}", grants=False))
         self.tags[_name(place, "user", name)] = () if unknown_tag else tags or ()
@@ -98,7 +101,9 @@ class Contents:
         elif kind == "queue":
             self.queues.append(Queue(str(name), str(vhost)))
         else:
-            self.exchanges.append(Exchange(str(name), str(vhost), str(exchange_type or "direct")))
+            self.exchanges.append(
+                Exchange(str(name), str(vhost), "direct" if explain(exchange_type) else str(exchange_type))
+            )
 
 
 def explain(value: object) -> str:
@@ -114,7 +119,3 @@ def _name(place: str, what: str, value: object) -> str:
     if isinstance(value, Unknown) and value.label:
         return value.label
     return f"({what} at {place})" if explain(value or None) else str(value)
-
-
-def _as_text(item: tuple[str, object]) -> tuple[str, str]:
-    return item[0], str(item[1])

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
-from brokers.access.files.contents import PLACEHOLDER, Contents, FileUser
+from brokers.access.files.contents import Contents, FileUser, explain
 from brokers.access.files.nodes import Node
 from brokers.core.text.field_errors import describe_msgspec_error
 from brokers.core.text_encoding import FileError
 from brokers.rabbitmq.permissions.model import Definitions
 
 SECTIONS: Final = ("users", "vhosts", "permissions", "topic_permissions", "exchanges", "queues", "bindings")
+DEFINITION_KEYS: Final = frozenset({*SECTIONS, "policies", "parameters", "global_parameters"})
 # The fields of each section that decide about access.
 _FIELDS: Final = {
     "users": ("name", "tags"),
@@ -20,6 +23,7 @@ _FIELDS: Final = {
     "permissions": ("user", "vhost", "configure", "write", "read"),
     "topic_permissions": ("user", "vhost", "exchange", "write", "read"),
 }
+_NESTED: Final = frozenset({"permissions", "users", "vhosts", "configure", "write", "read", "read_priv"})
 
 
 def is_definitions(node: Node) -> bool:
@@ -35,7 +39,7 @@ def is_definitions(node: Node) -> bool:
     # Helm charts nest the permissions in their users or vhosts.
     users = fields.get("users")
     owners = [*vhosts, *(users if isinstance(users, list) else ())] if isinstance(vhosts, list) and vhosts else []
-    return bool(owners) and not any(isinstance(one, dict) and one.keys() & {"permissions", "read"} for one in owners)
+    return bool(owners) and not any(isinstance(one, dict) and one.keys() & _NESTED for one in owners)
 
 
 def read_definitions(node: Node, contents: Contents) -> None:
@@ -44,19 +48,28 @@ def read_definitions(node: Node, contents: Contents) -> None:
     if not any(fields.get(name) for name in ("vhosts", "permissions", "topic_permissions")):
         # The export of one vhost doesn't say which vhost its queues are in.
         fields = {"users": fields.get("users", ())}
-    _convert(fields, Definitions)
+    definitions = _convert(fields, Definitions)
+    known: dict[str, list[Any]] = {section: [] for section in _FIELDS}
     for section, names in _FIELDS.items():
-        fields[section] = []
-        for entry in node.get(section).iter_children():
-            values = {name: entry.fields.get(name) for name in names}
-            if not any(PLACEHOLDER.search(str(value)) for value in values.values()):
-                fields[section].append(entry.value)
-            elif section == "users":
-                contents.add_user(entry.place, values["name"], values["tags"])
+        node.budget.spend(len(items := getattr(definitions, section)))
+        for number, item in enumerate(items):
+            values = {name: getattr(item, name) for name in names}
+            if not any(map(explain, _flatten(values))):
+                known[section].append(item)
+                continue
+            place = node.get(section).get_item(number).place
+            if section == "users":
+                contents.add_user(place, item.name, item.tags)
             elif section != "vhosts":
-                contents.add_permission(entry.place, values.pop("user"), values.pop("vhost"), values)
-    contents.definitions.append(_convert(fields, Definitions))
-    contents.users += _convert(fields["users"], tuple[FileUser, ...])
+                contents.add_permission(place, values.pop("user"), values.pop("vhost"), values)
+    contents.definitions.append(replace(definitions, **{name: tuple(items) for name, items in known.items()}))
+    users = _convert(fields.get("users", ()), tuple[FileUser, ...])
+    contents.users += (replace(one, tags=()) if any(map(explain, _flatten({"": one.tags}))) else one for one in users)
+
+
+def _flatten(values: dict[str, Any]) -> Iterator[object]:
+    for value in filter(None, values.values()):
+        yield from value if isinstance(value, list) else [value]
 
 
 def _convert(value: Any, shape: Any) -> Any:

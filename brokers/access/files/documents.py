@@ -11,9 +11,9 @@ from typing import Final
 
 from brokers.access.files.ansible import AnsibleReader
 from brokers.access.files.contents import PLACEHOLDER, Contents, Unresolved
-from brokers.access.files.definitions import is_definitions, read_definitions
+from brokers.access.files.definitions import DEFINITION_KEYS, is_definitions, read_definitions
 from brokers.access.files.kubernetes import KubernetesReader
-from brokers.access.files.lists import ListReader, looks_like_permission
+from brokers.access.files.lists import ListReader, Owner
 from brokers.access.files.nodes import Node
 from brokers.access.files.terraform import is_terraform, read_terraform
 from brokers.core.text_encoding import FileError, decode_text, parse_json
@@ -23,9 +23,10 @@ RENDER_FIRST: Final = "Render it first, for example with `helm template`, and ch
 _BASE64: Final = re.compile(r"(?:e[w-z]|77u/)[A-Za-z0-9+/\s]{40,}=*\s*")
 # kubectl keeps older copies of a resource in these.
 _COPIES: Final = frozenset({"metadata", "status"})
-_PERMISSION_KEY: Final = re.compile(r"(?:configure|write|read)_(?:priv|permission)s?|perms|rabbitmq_user_permissions")
+_PERMISSION_KEY: Final = re.compile(r"(?:configure|write|read)_permissions?|perms|rabbitmq_user_permissions")
 _PERMISSION_TEXT: Final = re.compile(
-    r"\b(?:(?:set|clear)_(?:topic_)?permissions|set_user_tags|declare permissions?|configure_priv)\b"
+    r"\b(?:(?:set|clear)_(?:topic_)?permissions|set_user_tags|declare permissions?|import_definitions|configure_priv)\b"
+    r"|default_permissions\.|\"tags\"\s*:\s*\[?\s*\"administrator"
     r"|/api/(?:topic-permissions|permissions|users)/|[\"']?\bconfigure[\"']?\s*:\s*[\"'.^]"
 )
 
@@ -40,22 +41,27 @@ class DocumentReader:
         self._lists = ListReader(self.contents)
         self._strays: list[Node] = []
 
-    def read(self, node: Node) -> None:
-        if self._lists.read_list(node):
-            return
-        if isinstance(node.value, str):
-            self._read_text(node)
-        elif is_definitions(node):
+    def read(self, node: Node, outer: Owner | None = None) -> None:
+        owner, skipped = Owner(), _COPIES
+        if is_definitions(node):
             read_definitions(node, self.contents)
+            skipped = DEFINITION_KEYS
         elif is_terraform(node):
             for attributes in read_terraform(node, self.contents):
                 self.read(attributes)
-        elif not (self._kubernetes.read(node) or self._ansible.read(node) or self._lists.read_row(node)):
-            if looks_like_permission(node) or any(map(_PERMISSION_KEY.fullmatch, node.fields)):
-                self._strays.append(node)
-            for child in node.iter_children():
-                if child.key not in _COPIES:
-                    self.read(child)
+            return
+        elif self._kubernetes.read(node) or self._ansible.read(node):
+            return
+        elif inherited := self._lists.read(node, outer or owner):
+            owner = inherited
+        else:
+            return
+        self._read_text(node)
+        if any(map(_PERMISSION_KEY.fullmatch, node.fields)):
+            self._strays.append(node)
+        for child in node.iter_children():
+            if child.key not in skipped:
+                self.read(child, owner.enter(child.key))
 
     def finish(self) -> list[Unresolved]:
         """Return the places that look like permissions, but that no reader understood."""
@@ -63,8 +69,8 @@ class DocumentReader:
         self._lists.finish()
         return [
             Unresolved(one.place, "this looks like a permission, in a form that Warren doesn't read")
-            for one in self._strays
-            if id(one.value) not in self.contents.claimed and not getattr(one.value, "is_base", False)
+            for one in (*self._strays, *self._lists.strays)
+            if id(one.value) not in self.contents.claimed and not one.is_base
         ]
 
     def _read_text(self, node: Node) -> None:

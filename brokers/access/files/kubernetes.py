@@ -19,14 +19,14 @@ class KubernetesReader:
     def __init__(self, contents: Contents) -> None:
         self._contents = contents
         self._resources: list[Node] = []
-        self._by_name: dict[tuple[str, str], list[Node]] = defaultdict(list)
+        self._by_name: dict[tuple[str, str], dict[str, Node]] = defaultdict(dict)
 
     def read(self, resource: Node) -> bool:
         """Return whether a mapping is one of the operator's resources."""
         kind, version = resource.get("kind").text, resource.get("apiVersion").text or "rabbitmq.com/"
         is_own = kind in _KINDS and version.startswith("rabbitmq.com/") and "spec" in resource.fields
         if is_own or kind == "Secret":
-            self._by_name[kind, resource.get("metadata").get("name").text].append(resource)
+            self._by_name[kind, resource.get("metadata").get("name").text][_get_namespace(resource)] = resource
         if is_own:
             self._resources.append(resource)
         return is_own
@@ -64,8 +64,9 @@ class KubernetesReader:
 
     def _find(self, kind: str, name: str, referrer: Node) -> Node | None:
         namespace = _get_namespace(referrer)
-        named = self._by_name.get((kind, name), ())
-        return next((one for one in named if not namespace or _get_namespace(one) in {"", namespace}), None)
+        named = self._by_name[kind, name]
+        # A tool such as Kustomize can add the namespace later.
+        return named.get(namespace) or (named.get("") if namespace else next(iter(named.values()), None))
 
 
 def _label(resource: str) -> str:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from types import MappingProxyType
 from typing import Any
 
 import yaml
@@ -24,9 +25,10 @@ class Budget:
 
 
 class Fields(dict[str, Any]):
-    """A mapping that knows its line. `is_base` means that another mapping merges it with `<<`."""
+    """A mapping that knows its line, and those of its fields. `is_base` means that another mapping merges it with `<<`."""
 
     line = 0
+    lines: Mapping[str, int] = MappingProxyType({})
     is_base = False
 
 
@@ -52,15 +54,22 @@ class Node:
     def text(self) -> str:
         return self.value if isinstance(self.value, str) else ""
 
+    @property
+    def is_base(self) -> bool:
+        return isinstance(self.value, Fields) and self.value.is_base
+
     def get(self, *keys: str) -> Node:
         """Return the first of these fields that exists."""
         key = next((key for key in keys if key in self.fields), keys[0])
         return self._enter(self.fields.get(key), key, f".{key}")
 
+    def get_item(self, number: int) -> Node:
+        return self._enter(self.value[number], "", f"[{number}]")
+
     def iter_children(self) -> Iterator[Node]:
         self.budget.spend(len(self.value if isinstance(self.value, list) else self.fields))
         if isinstance(self.value, list):
-            return (self._enter(item, "", f"[{number}]") for number, item in enumerate(self.value))
+            return map(self.get_item, range(len(self.value)))
         return map(self.get, self.fields)
 
     def iter_entries(self) -> Iterator[Node]:
@@ -72,7 +81,8 @@ class Node:
         return replace(self, value=value, key="", path=f"{self.place}, {self.key}" if self.line else self.path, line=0)
 
     def _enter(self, value: object, key: str, step: str) -> Node:
-        return Node(value, self.budget, key, self.path + step, getattr(value, "line", self.line))
+        line = self.value.lines.get(key, self.line) if isinstance(self.value, Fields) else self.line
+        return Node(value, self.budget, key, self.path + step, getattr(value, "line", line))
 
 
 class _Loader(yaml.BaseLoader):
@@ -81,6 +91,8 @@ class _Loader(yaml.BaseLoader):
     budget: Budget
 
     def construct_scalar(self, node: yaml.ScalarNode) -> str:
+        if node.style is None and node.value in {"~", "null"}:
+            return ""
         # Another tool replaces a tagged value, such as Ansible's !vault.
         is_tagged = node.tag.startswith("!") and node.tag != "!unsafe"
         return f"{{{{ {node.tag} }}}}" if is_tagged else str(super().construct_scalar(node))
@@ -95,6 +107,7 @@ class _Loader(yaml.BaseLoader):
                 fields.update(base)
         fields.update(own)
         fields.line = node.start_mark.line + 1
+        fields.lines = {key.value: key.start_mark.line + 1 for key, _ in node.value}
         merged: dict[Any, Any] = fields
         return merged
 

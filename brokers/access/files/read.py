@@ -85,7 +85,8 @@ def read_permission_file(data: bytes) -> PermissionFile:
     contents = reader.contents
     try:
         rows = read_table(text, contents)
-        reader.read(Node(_parse_or_identify(text, budget) if rows is None else rows, budget))
+        for document in _parse_or_identify(text, budget) if rows is None else [rows]:
+            reader.read(Node(document, budget, line=getattr(document, "line", 0)))
         strays = reader.finish()
     except RecursionError:
         raise FileError("The file is nested too deeply.") from None
@@ -99,16 +100,16 @@ def read_permission_file(data: bytes) -> PermissionFile:
     raise FileError(_identify_file(text) or unread or f"The file has no vhosts or permissions. {_EXPORT}")
 
 
-def _parse_or_identify(text: str, budget: Budget) -> Any:
+def _parse_or_identify(text: str, budget: Budget) -> list[Any]:
     try:
         return _parse(text, budget)
     except FileError as error:
         raise FileError(_identify_file(text) or str(error)) from None
 
 
-def _parse(text: str, budget: Budget) -> Any:
+def _parse(text: str, budget: Budget) -> list[Any]:
     if not text.strip() or re.match(r"\s*+(?:(?://|```).*+\s*+)*+[{\[]", text):
-        return parse_json(text)
+        return [parse_json(text)]
     if len(text) > _LARGEST_YAML:
         raise FileError(f"Only JSON files and tables can be larger than {_LARGEST_YAML // 1_000_000} MB.")
     try:

@@ -46,8 +46,8 @@ def read_table(text: str, contents: Contents) -> list[Fields] | None:
                     "unchanged, or use rabbitmqctl's --formatter json."
                 )
             row = shared | dict(zip(columns, cells, strict=True))
-            # Warren's own export has these types, and both kinds of permissions in one table.
-            if row.get("type") in {"connection", "note"}:
+            # Warren's own exports have such rows, and both kinds of permissions in one table.
+            if row.get("type") == "note" or row.get("write") == row.get("read") == "unknown":
                 unknown = (row.get("user") or None, row.get("vhost") or None)
                 contents.unresolved.append(Unresolved(f"line {number}", "the export is incomplete", *unknown))
                 continue

@@ -10,7 +10,9 @@ from brokers.rabbitmq.permissions.findings import PERMISSIONS
 
 
 def is_terraform(node: Node) -> bool:
-    return "planned_values" in node.fields or ("terraform_version" in node.fields and "hosts" not in node.fields)
+    return "planned_values" in node.fields or (
+        "terraform_version" in node.fields and bool(node.fields.keys() & {"values", "resources"})
+    )
 
 
 def read_terraform(node: Node, contents: Contents) -> Iterator[Node]:

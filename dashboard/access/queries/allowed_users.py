@@ -44,7 +44,7 @@ def list_allowed_users(index: PermissionIndex, live: LiveAccess, question: Quest
         if answer.allowed is not False:
             user, why = access.users.get(name) or User(name), render_quoted_text_as_code(" ".join(answer.why))
             allowed.append(AllowedUser(user, why, sure=answer.allowed is True, is_live=connected is not None))
-    return tuple(allowed)
+    return tuple(sorted(allowed, key=lambda one: not one.sure))
 
 
 def describe_unlisted_connections(

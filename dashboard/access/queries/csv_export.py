@@ -41,6 +41,7 @@ def build_permissions_table(
     rows: Iterable[PermissionRow],
     topics: Iterable[TopicRow] = (),
     clients: Iterable[LiveClient] = (),
+    note: str = "",
 ) -> Table:
     """Return a table of vhost permissions, topic permissions, and the connected users that they don't explain."""
     users = visible.index.access.users
@@ -55,8 +56,8 @@ def build_permissions_table(
             yield *identify(topic), topic.exchange, "", topic.write, topic.read, "permission", ""
         for client in clients:
             yield *identify(client), "", *["unknown"] * 3, "connection", client.summary
-        if visible.caveat:
-            yield *[""] * 7, "note", visible.caveat
+        if note:
+            yield *[""] * 7, "note", note
 
     return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read", "type", "note"), generate_rows()
 

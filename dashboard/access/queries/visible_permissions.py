@@ -46,6 +46,10 @@ class VisibleAccess:
         users = format_users(one.user for one in self.live.list_vhost_clients(vhost) if one.is_external)
         return f"Connected with unknown access: {users}. {self.caveat}".strip() if users else self.caveat
 
+    def describe_gaps(self, vhost: str) -> str:
+        """Return why the permissions and connections of a vhost, or of all, may not show all access, or ""."""
+        return f"{self.live.describe_doubts(vhost)} {self.caveat}".strip()
+
     @property
     def caveat(self) -> str:
         """Why users with access may be in neither the permissions nor the connections, or ""."""

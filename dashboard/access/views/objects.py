@@ -28,6 +28,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return access
     name = request.GET.get("name", "")
     clients = access.live.list_clients(name)
+    gaps = f"{access.live.describe_doubts(user=name)} {access.live.note}".strip()
     user = access.index.access.users.get(name) or (User(name) if clients else None)
     if user is None:
         raise Http404(f"User {name} does not exist on {access.broker.name}, or you don't have permission to view it.")
@@ -36,11 +37,11 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.GET.get("format") == "csv":
         rows = access.index.permissions_by_user.get(name, {})
         topics = [row for vhost in rows for row in access.index.access.topics.get((name, vhost), ())]
-        return build_csv_download(access, build_permissions_table(access, rows.values(), topics, clients), "user")
+        return build_csv_download(access, build_permissions_table(access, rows.values(), topics, clients, gaps), "user")
     context = {
         "user": user,
         "clients": clients,
-        "gaps": access.live.note,
+        "gaps": gaps,
         "is_listed": name in access.index.access.users,
         "reach": build_user_permission_table(access.index, name, request.path),
         "granted_vhosts": access.index.permissions_by_user.get(name, {}),
@@ -76,11 +77,13 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if isinstance(access, HttpResponse):
         return access
     vhost = get_vhost_or_404(request, access, "name")
-    clients = access.live.list_vhost_clients(vhost)
+    clients, gaps = access.live.list_vhost_clients(vhost), access.describe_gaps(vhost)
     if request.GET.get("format") == "csv":
         rows = access.index.by_vhost.get(vhost, {})
         topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
-        return build_csv_download(access, build_permissions_table(access, rows.values(), topics, clients), "vhost")
+        return build_csv_download(
+            access, build_permissions_table(access, rows.values(), topics, clients, gaps), "vhost"
+        )
     address = reverse("pages:access_user", args=[broker_id])
     findings = build_findings_context(request, access, vhost=vhost)
     settings = fetch_vhost_settings(get_request_rights(request), access.broker, vhost)
@@ -90,7 +93,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "settings": settings,
         "clients": clients,
         "other_count": sum(not one.may_connect for one in clients),
-        "gaps": access.caveat,
+        "gaps": gaps,
         **findings,
     }
     return render(request, "access/vhost.html", context)

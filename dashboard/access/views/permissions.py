@@ -44,8 +44,15 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return access
     params, index = request.GET.dict(), access.index
     if params.get("format") == "csv":
-        clients = access.live.list_vhost_clients(params.get("vhost", ""))
-        table = build_permissions_table(access, filter_permission_rows(index, params), clients=clients)
+        vhost, searches = params.get("vhost", ""), {name: params.get(f"find_{name}", "") for name in ("user", "vhost")}
+        clients = (
+            client
+            for client in access.live.list_vhost_clients(vhost)
+            if all(text.casefold() in getattr(client, name).casefold() for name, text in searches.items())
+        )
+        table = build_permissions_table(
+            access, filter_permission_rows(index, params), (), clients, access.describe_gaps(vhost)
+        )
         return build_csv_download(access, table, "permissions")
     target = request.headers.get("HX-Target", "")
     if target == "access-answer":

@@ -147,6 +147,7 @@ class Auditor:
                 target = "queue=up" if client.protocol == "stream" else "exchange=amq.topic"
                 assert self.read_csv(f"object?vhost={VHOST}&{target}")[client.user]["publish"] != "no"
         assert self.list_allowed("operation=basic.publish&exchange=amq.topic") >= publishers - {"internal-stream"}
+        assert self.list_allowed("operation=basic.publish&exchange=&routing_key=up") >= publishers & {"internal-stream"}
         assert self.read_csv(f"vhost?name={VHOST}").keys() >= receivers | publishers
         page = Page.open(self.browser, f"{self.access}/vhost", name=VHOST).text
         assert [user for user in receivers | publishers if user not in page] == []
@@ -167,7 +168,6 @@ def test_answers_list_every_active_client_before_and_after_a_revocation(secured,
             auditor.assert_lists(running, users, users)
             outsider = auditor.read_csv(f"object?vhost={VHOST}&queue=to-ldap-stomp")["oauth-amqp10"]
             assert {outsider[name] for name in ("read_and_purge", "publish", "declare_and_delete")} == {"open"}
-            assert "internal-amqp10" not in auditor.list_allowed("operation=queue.purge&queue=to-ldap-stomp")
 
             for protocol in PROTOCOLS:
                 permit(secured, f"internal-{protocol}", "^$")

@@ -39,10 +39,14 @@ def read_report(rights: Rights, review: Review) -> Report:
 def describe_unreviewed_users(rights: Rights, review: Review) -> str:
     """Return which users with access a review has no entries for, or ""."""
     if review.is_closed:
-        backends = " or ".join(decode_stored_report(review).external_backends)
-        return backends and f"This review doesn’t include users who are authorized through {backends}."
+        # The report's users can be in vhosts that this member can't see.
+        report = decode_stored_report(review)
+        backends = " or ".join(report.external_backends)
+        gaps = "The report lists connected users with unknown access." if report.clients or report.gaps else ""
+        return f"{gaps} {backends and f'Users who sign in with {backends} were not reviewed.'}".strip()
     try:
-        return load_visible_permissions(rights, review.broker).describe_unlisted_users(review.vhost)
+        access = load_visible_permissions(rights, review.broker)
+        return f"{access.describe_unlisted_users(review.vhost)} {access.live.describe_doubts(review.vhost)}".strip()
     except PermissionsUnavailableError as error:
         return f"Connected users are unknown. {error.detail}"
 

@@ -32,7 +32,7 @@ from dashboard.access.queries.reviews.report_abilities import VhostAbilities
 from dashboard.common.permission_changes import describe_change
 
 MAX_CHANGES: Final = 20_000
-_CHANGED: Final = "Connected before its permissions changed, and may still have the earlier ones."
+_CHANGED: Final = "Its open connections may still have its earlier permissions."
 # With any of these limits, Warren saw too little of a user to suggest a change.
 _UNOBSERVED: Final = frozenset(
     {"polling", "management", "protocol", "truncated", "counters", "too_early", "new_access"}
@@ -243,7 +243,7 @@ def build_report(
         undone_users=_list_undone_users(review),
         clients=tuple(ReportClient(*place, one.summary) for place, one in clients.items() if place not in reviewed),
         version=2,
-        gaps=live.describe_doubts(reviewed),
+        gaps=live.describe_doubts(review.vhost),
     )
 
 

@@ -75,6 +75,8 @@ def _iter_finding_rows(report: Report) -> Rows:
     yield "severity", "type", "user", "vhost", "finding"
     if report.findings is None:
         yield "unknown", "", "", "", "Warren couldn’t read the findings from the broker."
+    if report.gaps:
+        yield "unknown", "", "", "", report.gaps
     for finding in report.findings or ():
         yield finding.severity, finding.title, finding.user, finding.vhost, finding.text
     for one in report.refusals or ():
