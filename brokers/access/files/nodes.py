@@ -25,7 +25,7 @@ class Budget:
 
 
 class Fields(dict[str, Any]):
-    """A mapping that knows its line, and those of its fields. `is_base` means that another mapping merges it with `<<`."""
+    """A mapping with its line and those of its fields. `is_base` means that another mapping merges it with `<<`."""
 
     line = 0
     lines: Mapping[str, int] = MappingProxyType({})
