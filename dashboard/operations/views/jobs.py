@@ -12,7 +12,7 @@ from django.views.decorators.http import require_http_methods
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
+from dashboard.accounts.guards import RefusedError, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.undo_log import has_undo
@@ -34,7 +34,9 @@ def operation_job_page(request: HttpRequest, broker_id: int, job_id: int) -> Htt
         raise Http404("There is no such job.")
     operation = OPERATIONS[job.params["operation"]]
     allowed = can_run_operation(rights, operation, broker.pk, job.params["vhost"])
-    if request.method == "POST" and allowed:
+    if request.method == "POST":
+        if not allowed:
+            raise RefusedError("Canceling this job requires the same permission as starting it.")
         try:
             jobs.cancel_job(job.pk)
         except jobs.JobEndedError as error:
