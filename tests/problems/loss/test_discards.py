@@ -71,10 +71,11 @@ def test_expiry_must_outlast_a_failover_to_notify(shop: ScriptedBroker, clock) -
     shop.run(4, lambda: work(0))
     shop.run(3, fail_over)
     assert [one.severity for one in shop.run(2, lambda: work(0)).findings] == ["notice"]
-    assert [one.severity for one in shop.run(4, lambda: work(10)).findings] == ["warning"]
+    assert [one.severity for one in shop.run(5, lambda: work(10)).findings] == ["warning"]
 
 
-def test_burst_of_expiry_between_small_steps_is_brief(shop: ScriptedBroker) -> None:
+@pytest.mark.parametrize("expired", [[1, 1, 20, 1, 0, 0], [0, 0, 10, 10, 0, 0]])
+def test_one_or_two_bursts_of_expiry_are_brief(shop: ScriptedBroker, expired) -> None:
     queue = shop.declare("quotes", arguments={"x-message-ttl": 3000})
     queue.update(consumers=1)
 
@@ -84,9 +85,9 @@ def test_burst_of_expiry_between_small_steps_is_brief(shop: ScriptedBroker) -> N
         shop.totals["discarded_expired_quorum"] += expired
 
     shop.run(4, lambda: work(0))
-    steps = iter([1, 1, 20, 1, 0, 0])
+    steps = iter(expired)
     assert [one.severity for one in shop.run(6, lambda: work(next(steps))).findings] == ["notice"]
-    assert [one.severity for one in shop.run(5, lambda: work(20)).findings] == ["warning"]
+    assert [one.severity for one in shop.run(6, lambda: work(20)).findings] == ["warning"]
 
 
 def test_loss_without_evidence_is_reported_on_the_broker(shop: ScriptedBroker) -> None:

@@ -18,6 +18,8 @@ _STEADY_HOLD_MS = 2 * MINUTE_MS
 _SPORADIC_HOLD_MS = 10 * MINUTE_MS
 _RATE_SPAN_S = 300
 _BURST_S = 30
+# Late readings join two short pauses of a consumer into a loss of over a minute.
+_BRIEF_MS = 2 * MINUTE_MS
 
 
 class Episode(msgspec.Struct, omit_defaults=True):
@@ -47,7 +49,7 @@ class Episode(msgspec.Struct, omit_defaults=True):
 
     def is_brief(self, settled_ms: int) -> bool:
         """A failover spreads one burst over several readings, so only the time since `settled_ms` counts."""
-        return not self.is_heavy and (self.is_burst or self.last_ms - max(self.unbroken_ms, settled_ms) < MINUTE_MS)
+        return not self.is_heavy and (self.is_burst or self.last_ms - max(self.unbroken_ms, settled_ms) < _BRIEF_MS)
 
     @property
     def hold_ms(self) -> int:
