@@ -9,7 +9,7 @@ from brokers.alerts.links import get_alerts_url
 from brokers.alerts.models import Alert, AlertPhase
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
-from brokers.polling.models import PollState
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.incidents.tracking import GRACE_MS, record_new_and_resolved_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
@@ -60,6 +60,19 @@ def test_acknowledgment_survives_a_brief_recovery() -> None:
         record_new_and_resolved_problems(now + healthy_ms)
         assert get_problem_statuses() == {"No consumers on orders": status}
     assert list(Occurrence.objects.order_by("pk").values_list("ended_ms", flat=True)) == [now, None]
+
+
+def test_consumer_that_appears_in_a_failover_is_no_recovery_yet() -> None:
+    broker, now = store_poll(queue_without_consumers("a", "orders")), now_ms()
+    record_new_and_resolved_problems(now)
+    store_poll(HEALTHY, broker=broker)
+    failover = BrokerEvent.objects.create(broker=broker, at_ms=now, kind="node_up")
+    for later_ms in (0, GRACE_MS):
+        record_new_and_resolved_problems(now + later_ms)
+    assert Occurrence.objects.get().ended_ms is None
+    failover.delete()
+    record_new_and_resolved_problems(now + GRACE_MS)
+    assert Occurrence.objects.get().ended_ms == now
 
 
 def test_problem_is_not_resolved_while_its_broker_is_unreachable() -> None:

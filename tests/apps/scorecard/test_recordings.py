@@ -58,6 +58,17 @@ def test_no_miss_false_alarm_or_contradicting_page(name, prometheus):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.django_db(transaction=True)
+def test_stale_unacked_messages_of_a_frozen_node_are_no_loss():
+    """Recorded at a load of 60. RabbitMQ reported 600 unacked messages for two minutes after they were acked."""
+    recording = load_recording(RECORDINGS.with_name("overloaded") / "4.3-failover.json.xz")
+    recording.polls = [at_s for at_s in recording.polls if at_s < 880]
+    observer = play_recording(recording, prometheus=False)
+    assert {one["rule"] for one in observer.notifications} == {"Node down", "No consumers"}
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_recording_has_all_workloads_and_no_local_details(name):
     path = RECORDINGS / f"{name}.json.xz"

@@ -113,7 +113,8 @@ def _count_heavy_losses(context: Context, episodes: _Episodes) -> set[tuple[int,
         episode = episodes.get(slot, next((one for one in alike if episodes.is_any_open([slot], one)), reason))
         span_s = failure.outcomes.span_s
         is_new = not episode.is_open
-        if (is_new or episode.is_routine) and at_ms < episodes.cluster.settled_ms:
+        # The failure state is no evidence while its readings include a failover.
+        if (is_new or episode.is_routine) and at_ms - 1000 * span_s < episodes.cluster.settled_ms:
             continue
         # A failure state outlasts the failures, so its count is used only if there is no other.
         if count > 0 and (is_new or at_ms - episode.last_ms > 1000 * span_s + _FAILING_MS):
