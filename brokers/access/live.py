@@ -23,9 +23,8 @@ REVOKED_ACCESS: Final = "revoked_access"
 CONNECTIONS_UNKNOWN: Final = "connections_unknown"
 _READS: Final = frozenset({"basic.consume", "basic.get", "queue.purge"})
 _NAMED_USERS: Final = 20
-_UNRECORDED: Final = (
-    "These users connected before the permission history starts, and may still have permissions that were removed: {}."
-)
+_UNRECORDED: Final = "Connected before Warren began recording permissions, so unknown until they reconnect: {}."
+_CHANGED: Final = "May keep earlier permissions until they reconnect: {}."
 _STILL_CACHED: Final = "Its open connections may still have the permission."
 
 
@@ -108,6 +107,11 @@ class LiveAccess:
             return AccessDecision(None, (f"{question.user} connected before it lost this permission.", _STILL_CACHED))
         if decision is None and (question.user, question.vhost) in self.namesakes:
             return AccessDecision(None, (f"{question.user} is connected, and an external backend may allow this.",))
+        is_unrecorded = (question.user, question.vhost) in self.earlier.unrecorded
+        # Unlike consumers, publishers can't be ruled out by what RabbitMQ lists.
+        if decision is None and is_unrecorded and question.operation == "basic.publish":
+            why = f"{question.user} connected before Warren began recording permissions."
+            return AccessDecision(None, (why, _STILL_CACHED))
         return decision
 
     def annotate(self, question: Question, decision: AccessDecision) -> AccessDecision:
@@ -127,16 +131,17 @@ class LiveAccess:
         users = format_users(user for user in denied if (user, vhost) in self.earlier.unrecorded)
         return f"{self.note} {users and _UNRECORDED.format(users)}".strip()
 
-    def describe_doubts(self, vhost: str = "", user: str = "") -> str:
+    def describe_doubts(self, vhost: str = "", user: str = "", *, only_changes: bool = False) -> str:
         """Return which connected users may have other permissions than their current ones, and why."""
+        revoked = (place for place, client in self.clients.items() if not client.is_external)
         causes = (
-            (self.earlier.versions, "These users connected before their permissions changed: {}."),
+            ({*self.earlier.versions, *revoked}, _CHANGED),
             (self.earlier.unrecorded, _UNRECORDED),
-            (self.namesakes, "An external backend may have authorized these connected users: {}."),
+            (self.namesakes, "Connected, and possibly authorized by an external backend: {}."),
         )
         named = (
             (format_users(name for name, place in places if vhost in {"", place} and user in {"", name}), text)
-            for places, text in causes
+            for places, text in (causes[:1] if only_changes else causes)
         )
         return " ".join(text.format(users) for users, text in named if users)
 

@@ -46,7 +46,8 @@ def fetch_live_access(broker: Broker, access: AccessIndex) -> LiveAccess:
         connected_ms = _find_oldest_connections(access, connections)
         earlier = load_earlier_permissions(broker, access, connected_ms)
         limited = [one for one in connections if _is_limited(access, one)]
-        changed = [one for one in limited if (one.user, one.vhost) in earlier.versions]
+        doubted = (earlier.versions, earlier.unrecorded)
+        changed = [one for places in doubted for one in limited if (one.user, one.vhost) in places]
         try:
             for name, queue in chain(
                 _list_mqtt_subscriptions(broker, limited), _fetch_consumers(api, limited), _fetch_links(api, changed)

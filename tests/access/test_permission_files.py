@@ -201,6 +201,7 @@ def test_other_file_is_named(text: str, error: str) -> None:
         ("- rabbitmq_user: user=b\n- rabbitmq_user: '{{ item }}'", "line 2", "arguments can't be read"),
         ("- rabbitmq_user: user=a\n  args: '{{ grants }}'", "line 1", "arguments can't be read"),
         ("- module_defaults: {rabbitmq_user: {}}\n  tasks: [rabbitmq_user: user=a]", "line 2", "module_defaults"),
+        ("- rabbitmq_user: user=b\n- include_tasks: users.yml", "line 2", "included tasks"),
         ("vhosts: [{name: /}]\nrabbitmq_users: '{{ users }}'", "line 2", "a user is the placeholder"),
         ("rabbitmq_users:\n- {user: a, password: b}", "line 2", "role's or chart's defaults"),
         (OPERATOR.replace("shop", "/").replace("{name: login}\ndata", "{name: b}\ndata"), "line 11", "Secret 'login'"),

@@ -9,6 +9,7 @@ from brokers.alerts.links import get_alerts_url
 from brokers.alerts.models import Alert, AlertPhase
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.incidents.tracking import GRACE_MS, record_new_and_resolved_problems
 from dashboard.accounts.audit import get_command_line_actor
@@ -66,7 +67,7 @@ def test_consumer_that_appears_in_a_failover_is_no_recovery_yet() -> None:
     broker, now = store_poll(queue_without_consumers("a", "orders")), now_ms()
     record_new_and_resolved_problems(now)
     store_poll(HEALTHY, broker=broker)
-    failover = BrokerEvent.objects.create(broker=broker, at_ms=now, kind="node_up")
+    failover = BrokerEvent.objects.create(broker=broker, at_ms=get_latest_snapshot(broker.pk).at_ms, kind="node_up")
     for later_ms in (0, GRACE_MS):
         record_new_and_resolved_problems(now + later_ms)
     assert Occurrence.objects.get().ended_ms is None

@@ -23,6 +23,7 @@ class AnsibleReader:
         self._contents = contents
         # The users and vhosts whose permissions are only the module's defaults, which a later task may replace.
         self._defaults: set[tuple[str, str]] = set()
+        self.includes: list[Unresolved] = []
         self._vhost: str | Unknown = "/"
 
     def read(self, task: Node) -> bool:
@@ -30,7 +31,7 @@ class AnsibleReader:
         if not task.path.endswith("]"):
             return False
         if any(map(_INCLUDES.fullmatch, task.fields)):
-            self._contents.assumptions.add("Included tasks and roles aren't read.")
+            self.includes.append(Unresolved(task.place, "Warren doesn't read included tasks and roles"))
         if any("rabbitmq" in module for module in task.get("module_defaults").fields):
             self._vhost = Unknown("may come from module_defaults")
         if "when" in task.fields and "block" in task.fields:

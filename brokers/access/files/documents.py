@@ -64,14 +64,15 @@ class DocumentReader:
                 self.read(child, owner.enter(child.key))
 
     def finish(self) -> list[Unresolved]:
-        """Return the places that look like permissions, but that no reader understood."""
+        """Return the places that may have permissions, but that no reader understood."""
         self._kubernetes.finish()
         self._lists.finish()
-        return [
+        strays = [
             Unresolved(one.place, "this looks like a permission, in a form that Warren doesn't read")
             for one in (*self._strays, *self._lists.strays)
             if id(one.value) not in self.contents.claimed and not one.is_base
         ]
+        return [*strays, *self._ansible.includes]
 
     def _read_text(self, node: Node) -> None:
         text = node.text

@@ -131,6 +131,7 @@ class PermissionUse:
     permission: str
     lines: tuple[OperationUsageRow, ...]
     caveats: tuple[str, ...]
+    is_measured: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,9 +248,10 @@ def _summarize_usage_by_permission(usage: Usage) -> list[PermissionUse]:
         for use in usage.get_operations_requiring_permission(permission):
             by_operation[use.operation].append(use)
         lines = tuple(_build_operation_row(uses) for uses in by_operation.values())
+        limitations = list(usage.get_monitoring_limitations(permission))
         # The page explains a missing listener once, not for each permission.
-        caveats = tuple(spot.text for spot in usage.get_monitoring_limitations(permission) if spot.code != "no_events")
-        result.append(PermissionUse(permission, lines, caveats))
+        caveats = tuple(spot.text for spot in limitations if spot.code != "no_events")
+        result.append(PermissionUse(permission, lines, caveats, is_measured=not limitations))
     return result
 
 

@@ -41,10 +41,11 @@ class VisibleAccess:
         live = get_cached_live_access(self.broker, self.index.part_of or self.index)
         return live if self.index.has_all_vhosts else live.restrict_to_vhosts(self.index.access.vhosts)
 
-    def describe_unlisted_users(self, vhost: str = "") -> str:
+    def describe_unlisted_users(self, vhost: str = "", *, only_changes: bool = True) -> str:
         """Return which users with access a list of permissions leaves out, or "" if it is complete."""
         users = format_users(one.user for one in self.live.list_vhost_clients(vhost) if one.is_external)
-        return f"Connected with unknown access: {users}. {self.caveat}".strip() if users else self.caveat
+        doubts = self.live.describe_doubts(vhost, only_changes=only_changes)
+        return " ".join(filter(None, (users and f"Connected with unknown access: {users}.", doubts, self.caveat)))
 
     def describe_gaps(self, vhost: str) -> str:
         """Return why the permissions and connections of a vhost, or of all, may not show all access, or ""."""

@@ -29,7 +29,8 @@ def test_answer_is_complete_only_if_the_history_rules_out_a_connected_user(any_f
     feed.place.permit(feed.user, feed.vhost, write="^amq.direct$")
     first = connect()
     record_access_changes(broker, fetch_records(broker))
-    assert ask("amq.fanout") == ("unlisted", False, True)
+    assert ask("amq.fanout") == (False, False, False)
+    assert feed.user in feed.api.get(f"{feed.access}/who?vhost={feed.vhost}&operation=basic.get&queue=feed")["note"]
 
     first.stop()
     wait_until(lambda: not feed.real.api("GET", f"vhosts/{feed.vhost}/connections"), 30, "the connection is gone")

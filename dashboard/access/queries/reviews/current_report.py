@@ -45,8 +45,7 @@ def describe_unreviewed_users(rights: Rights, review: Review) -> str:
         gaps = "The report lists connected users with unknown access." if report.clients or report.gaps else ""
         return f"{gaps} {backends and f'Users who sign in with {backends} were not reviewed.'}".strip()
     try:
-        access = load_visible_permissions(rights, review.broker)
-        return f"{access.describe_unlisted_users(review.vhost)} {access.live.describe_doubts(review.vhost)}".strip()
+        return load_visible_permissions(rights, review.broker).describe_unlisted_users(review.vhost, only_changes=False)
     except PermissionsUnavailableError as error:
         return f"Connected users are unknown. {error.detail}"
 

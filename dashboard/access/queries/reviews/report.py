@@ -32,7 +32,7 @@ from dashboard.access.queries.reviews.report_abilities import VhostAbilities
 from dashboard.common.permission_changes import describe_change
 
 MAX_CHANGES: Final = 20_000
-_CHANGED: Final = "Its open connections may still have its earlier permissions."
+_DOUBT: Final = "Its open connections may have other permissions."
 # With any of these limits, Warren saw too little of a user to suggest a change.
 _UNOBSERVED: Final = frozenset(
     {"polling", "management", "protocol", "truncated", "counters", "too_early", "new_access"}
@@ -181,7 +181,7 @@ def build_report(
             name: VhostAbilities(index, name, non_durable.get(name, ())) for name in {row.vhost for row in rows}
         }
     clients = {(one.user, one.vhost): one for one in live.list_vhost_clients(review.vhost)}
-    connected = dict.fromkeys(live.earlier.versions, (_CHANGED,))
+    connected = dict.fromkeys((*live.earlier.versions, *live.earlier.unrecorded, *live.namesakes), (_DOUBT,))
     connected |= {place: (client.summary,) for place, client in clients.items()}
     reviewed = {(row.user, row.vhost) for row in rows}
     entries = [
