@@ -13,7 +13,7 @@ from brokers.core.text.wording import format_quantity
 from brokers.findings.current import get_current_findings, invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
 from brokers.findings.expectations import describe_ending
-from brokers.findings.faults import ProblemIdentity
+from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.findings.health.problem import Code
 from brokers.findings.models import TRACKING_RECORD, DetectorRecord, Occurrence, Source
@@ -35,8 +35,6 @@ GRACE_MS = 60_000
 _GAP_MS = 600_000
 # These sources follow the metrics. Their problems can flicker, and their text changes too often to store.
 _MEASURED = frozenset({Source.HEALTH, Source.ALERT})
-# In a failover, RabbitMQ can report a consumer that has long been gone.
-_CONSUMER_CODES = frozenset({Code.NO_CONSUMER, Code.STALLED})
 
 
 class _Row(NamedTuple):
@@ -141,9 +139,8 @@ class _Tracker:
             return
         elif row.missing_ms is None:
             self._change(row, missing_ms=self._now_ms)
-        elif abs(self._now_ms - row.missing_ms) >= GRACE_MS and not (
-            fault.code in _CONSUMER_CODES and self._is_failover
-        ):
+        # In a failover, RabbitMQ can report a consumer that has long been gone.
+        elif abs(self._now_ms - row.missing_ms) >= GRACE_MS and not (fault.code == BACKLOG and self._is_failover):
             self._ended[row.missing_ms].append(row.pk)
 
     @cached_property
