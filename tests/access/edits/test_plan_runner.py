@@ -185,6 +185,7 @@ def test_pages_show_changes_applied_by_another_process() -> None:
     browser.force_login(make_user("olga", Role.OPERATOR))
     with simulated_cluster() as cluster:
         cluster.refuses["/api/definitions"] = (200, told)
+        cluster.refuses["/api/connections"] = (200, [])
         broker = make_broker("depot", management_url=cluster.url())
         asked = f"/brokers/{broker.pk}/access?operation=connect&user=billing&vhost=/"
         assert "No." in read_html(browser.get(asked))
