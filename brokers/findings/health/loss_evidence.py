@@ -60,8 +60,10 @@ class ClusterHistory:
     def settled_ms(self) -> int:
         return max((end_ms for _, end_ms in self.failovers), default=0)
 
-    def may_be_inflated(self, at_ms: int) -> bool:
-        return any(start_ms + _NOTICE_MS <= at_ms <= end_ms for start_ms, end_ms in self.failovers)
+    def find_failover_ms(self, at_ms: int) -> int | None:
+        """Return when a node last came or went, if depths can still be inflated at `at_ms`."""
+        events_ms = (start_ms + _NOTICE_MS for start_ms, end_ms in self.failovers if at_ms <= end_ms)
+        return max((event_ms for event_ms in events_ms if event_ms <= at_ms), default=None)
 
     @property
     def is_stable(self) -> bool:

@@ -40,6 +40,29 @@ def test_old_backlog_of_a_node_that_rejoins_loses_nothing(shop, clock):
     assert not report_depths(shop, queue, 600, 600, 600, 600, 0, 0, 0, 0)
 
 
+@pytest.mark.parametrize("last_read", [0, 105, 450])
+def test_consumed_backlog_that_returns_with_a_node_is_no_purge(clock, last_read):
+    shop = ScriptedBroker(clock, disappearances.DETECTOR, step_s=20)
+    queue = shop.declare("orders", 600)
+    shop.run(2)
+    queue.update(ready=last_read, delivered=600 - last_read, acknowledged=600 - last_read)
+    shop.run(1)
+    queue.update(ready=600, delivered=600, acknowledged=600)
+    shop.run(1)
+    rejoin(shop, clock)
+    assert not report_depths(shop, queue, *[600] * 6, *[0] * 5)
+
+
+@pytest.mark.parametrize(("published", "expected"), [(900, [900]), (0, [])])
+def test_backlog_that_was_published_after_a_rejoin_can_be_purged(shop, clock, published, expected):
+    queue = shop.declare("orders")
+    shop.run(3)
+    rejoin(shop, clock)
+    shop.run(2)
+    queue["published"] = published
+    assert [one.messages for one in report_depths(shop, queue, 900, 0, 0, 0, 0)] == expected
+
+
 @pytest.mark.parametrize("final", [0, 30])
 def test_missing_backlog_is_read_again_once_the_cluster_is_healthy(shop, clock, final):
     queue = shop.declare("orders", 30)

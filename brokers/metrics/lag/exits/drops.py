@@ -12,7 +12,7 @@ import numpy as np
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.lag.exits import frames as polls
 from brokers.metrics.lag.exits.routes import ExitSettings
-from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
@@ -26,6 +26,8 @@ _IN_FLIGHT = 4
 _BLIND_MS = 10 * MINUTE_MS
 # A node reports partial depths while it recovers its queues.
 _RECOVERY_MS = 45_000
+# In a failover, a depth is compared with the polls of this period.
+_COMPARED_MS = 5 * MINUTE_MS
 
 
 class Drop(msgspec.Struct, omit_defaults=True):
@@ -57,15 +59,12 @@ def get_margin_ms(snapshot: LatestSnapshot) -> int:
 
 
 def find_drops(
-    frames: Sequence[Snapshot], snapshot: LatestSnapshot, margin_ms: int, *, is_restart: bool, may_be_inflated: bool
+    frames: Sequence[Snapshot], snapshot: LatestSnapshot, margin_ms: int, *, is_restart: bool, failover_ms: int | None
 ) -> Iterator[Drop]:
     """Yield the drops between the last two of `frames`. Most polls have none."""
     before, after = frames[-2:]
     slots = before.table(Kind.QUEUE).slots
-    depths = polls.read_queues(before, slots, TOTAL)
-    if may_be_inflated:
-        earlier = [one for one in (*snapshot.spark_frames[-5:], *frames) if one.at_ms <= before.at_ms]
-        depths = np.minimum(depths, np.fmin.reduce([polls.read_queues(one, slots, TOTAL) for one in earlier]))
+    depths = polls.read_queues(before, slots, TOTAL).copy()
     rest = polls.read_queues(after, slots, TOTAL)
     rows = np.flatnonzero((depths > 0) & ~(rest >= depths))
     if not len(rows):
@@ -79,6 +78,13 @@ def find_drops(
         # Messages that Warren collected haven't vanished.
         with_collected = include_collected(partial(polls.read_queues, before, slots[rows]), TOTAL)
         falls = np.fmin(falls, with_collected - polls.read_queues(after, slots[rows], COLLECTED_TOTAL))
+    if failover_ms is not None and (is_sudden := falls > leaving).any():
+        sudden = rows[is_sudden]
+        start_ms = before.at_ms - _COMPARED_MS
+        stored = polls.load_stored_frames(snapshot.broker_id, start_ms, frames[0].at_ms - 1, slots[sudden].tolist())
+        trusted = _count_trusted([*stored, *frames[:-1]], slots[sudden], failover_ms + 3 * margin_ms)
+        falls[is_sudden] -= depths[sudden] - trusted
+        depths[sudden] = trusted
     for index in np.flatnonzero(falls > leaving).tolist():
         row = rows[index]
         slot = int(slots[row])
@@ -93,6 +99,19 @@ def find_drops(
                 delivered=float(delivered[index]),
                 back_ms=None if np.isnan(rest[row]) else after.at_ms,
             )
+
+
+def _count_trusted(frames: Sequence[Snapshot], slots: polls.Slots, merged_ms: int) -> Floats:
+    """Return how much of each queue's last depth can't be a node's old statistics, which appear by `merged_ms`."""
+    depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames])
+    # A backlog that fell and came back may have been consumed since its lowest reading.
+    rebound = np.fmax.reduce(np.fmin(np.fmax.accumulate(depths), depths[-1]) - depths)
+    standing = np.where(rebound > depths[-1] / 10, 0, np.fmin.reduce(depths))
+    merged = sum(frame.at_ms < merged_ms for frame in frames)
+    growth = depths[-1] - np.fmax.reduce(depths[: merged + 1])
+    published = polls.count_increase(frames[merged:], slots, "published")
+    trusted: Floats = standing + np.nan_to_num(growth).clip(0, published)
+    return trusted
 
 
 class DropJudge:

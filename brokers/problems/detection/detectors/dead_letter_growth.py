@@ -48,7 +48,7 @@ def _detect(context: Context) -> Result:
     cluster = ClusterHistory(context.snapshot)
     for summary in analysis.dead_letters:
         new = summary.grown_by_slot.keys() - summary.notices - warned
-        doubtful = new if new and cluster.may_be_inflated(context.snapshot.at_ms) else set()
+        doubtful = new if new and cluster.find_failover_ms(context.snapshot.at_ms) else set()
         vhost = replace(summary, notices=summary.notices - kept | doubtful)
         for severity in (Severity.WARNING, Severity.NOTICE):
             growth = vhost.select_growth(notices=severity is Severity.NOTICE)

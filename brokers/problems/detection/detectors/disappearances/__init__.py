@@ -104,9 +104,9 @@ def _follow_drops(snapshot: LatestSnapshot, cluster: ClusterHistory, state: Stat
     for index in range(1, len(frames)):
         if frames[index].at_ms > state.at_ms:
             is_restart = started_ms > frames[index - 1].at_ms - margin_ms
-            is_inflated = cluster.may_be_inflated(frames[index - 1].at_ms)
+            failover_ms = cluster.find_failover_ms(frames[index - 1].at_ms)
             for drop in find_drops(
-                frames[: index + 1], snapshot, margin_ms, is_restart=is_restart, may_be_inflated=is_inflated
+                frames[: index + 1], snapshot, margin_ms, is_restart=is_restart, failover_ms=failover_ms
             ):
                 if drop.slot not in drops or drop.depth > drops[drop.slot].depth:
                     drops[drop.slot] = drop
