@@ -23,6 +23,8 @@ from brokers.rabbitmq.permissions.reach import NameSet
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
 # Matches expressions such as `^merchant1.*`, where a name that ends in a digit can be followed by anything.
+# A real password can contain any of these characters, so only a whole placeholder counts.
+_VARIABLE: Final = re.compile(r"\{\{.+\}\}|<%.+%>|\$\{\w+\}|\$\(\w+\)|\$[A-Z_]+|__[A-Z_]+__|ENC\[.+\]")
 _OPEN_NUMBER: Final = re.compile(r"\^([\w-]*\d)(?:\.[*+])?")
 
 
@@ -63,10 +65,10 @@ def _check_for_undefined_users_and_vhosts(file: Definitions) -> Iterator[AccessF
 
 def _check_users(users: Iterable[FileUser]) -> Iterator[AccessFinding]:
     for user in users:
-        if user.password is not None:
+        if user.password is not None and not _VARIABLE.fullmatch(str(user.password)):
             says = f"The file contains {user.name}'s password in plain text. Anyone who can read the file can sign in."
             yield AccessFinding("plain_password", Severity.CRITICAL, says, user=user.name)
-        elif not user.password_hash:
+        elif user.password is None and not user.password_hash:
             says = f"{user.name} has no password, so password authentication will fail."
             yield AccessFinding("no_password", Severity.NOTICE, says, user=user.name)
         strange = sorted(set(user.tag_list) - _TAGS)

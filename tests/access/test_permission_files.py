@@ -14,6 +14,7 @@ from django.core.management import CommandError, call_command
 from hypothesis import given
 from hypothesis import strategies as st
 
+from brokers.access.file_findings import check_definitions_file
 from brokers.access.files.contents import UNNAMED
 from brokers.access.files.definitions import SECTIONS
 from brokers.access.files.read import read_permission_file
@@ -132,6 +133,7 @@ TERRAFORM = json.dumps(
         yaml.safe_dump([{"rabbitmq_user": "user=billing vhost=shop"}, {"rabbitmq_user": ROW}]),
         yaml.safe_dump({"rabbitmq_users": [{"name": "billing", "vhosts": [{"name": "shop", **PATTERNS}]}]}),
         yaml.safe_dump({"grants": [{"user": "billing", "vhost": "shop", "permissions": PATTERNS}]}),
+        yaml.safe_dump({"rabbitmq_users": [ROW | {"hosts": ["mq1"]}], "rabbitmq_users_absent": [ROW | {"user": "a"}]}),
         TERRAFORM,
     ],
 )
@@ -202,7 +204,21 @@ def test_other_file_is_named(text: str, error: str) -> None:
         ("- rabbitmq_user: user=a\n  args: '{{ grants }}'", "line 1", "arguments can't be read"),
         ("- module_defaults: {rabbitmq_user: {}}\n  tasks: [rabbitmq_user: user=a]", "line 2", "module_defaults"),
         ("- rabbitmq_user: user=b\n- include_tasks: users.yml", "line 2", "included tasks"),
+        ("- hosts: mq\n  roles: [users]\n  tasks: [rabbitmq_user: user=b]", "line 1", "included tasks"),
+        ("- hosts: mq\n  tasks:\n  - block: [include: a.yml, rabbitmq_user: user=b]", "line 3", "included tasks"),
+        *(
+            (f"- rabbitmq_user: user=b\n- shell: {command}", "line 2", "looks like")
+            for command in (
+                "rabbitmqctl set_permissions_globally a .* .* .*",
+                "rabbitmqadmin -q import all.json",
+                "rabbitmqadmin permissions declare --user a",
+                "rabbitmqadmin declare user name=a tags=administrator",
+                "curl -T all.json http://mq/api/definitions",
+            )
+        ),
         ("vhosts: [{name: /}]\nrabbitmq_users: '{{ users }}'", "line 2", "a user is the placeholder"),
+        ("rabbitmq_users_default:\n  a: {tags: administrator}", "line 2", "without a `user`"),
+        (f"rabbitmq_admin_user: a\nrabbitmq_users: {json.dumps([ROW])}", "line 1", "looks like"),
         ("rabbitmq_users:\n- {user: a, password: b}", "line 2", "role's or chart's defaults"),
         (OPERATOR.replace("shop", "/").replace("{name: login}\ndata", "{name: b}\ndata"), "line 11", "Secret 'login'"),
         (OPERATOR.replace("shop", "/").replace("importCredentialsSecret", "b"), "line 11", "generated name"),
@@ -219,6 +235,34 @@ def test_unresolved_entry_is_listed_and_fails_the_audit(text: str, place: str, r
     assert any(place in line and reason in line for line in out.getvalue().splitlines()), out.getvalue()
     with pytest.raises(SystemExit, match="2"):
         call_command("access", "may", "a", "/", "queue.purge", "queue=a", f"--definitions={path}", stdout=out)
+
+
+@all_cases(
+    "other",
+    [
+        "mongodb_users: [{name: a, roles: read, include: b}]",
+        "rabbitmq_manage_users: yes",
+        f"rabbitmq_users_by_team: {json.dumps({'shop': ROW})}",
+        "rabbitmq_admin_user: billing",
+    ],
+)
+def test_variable_that_grants_nothing_is_not_unresolved(other: str) -> None:
+    assert read_permission_file(f"rabbitmq_users: {json.dumps([ROW])}\n{other}".encode()).unresolved == ()
+
+
+@all_cases(
+    ("password", "codes"),
+    [("$MQ_PASSWORD", []), ("{{ pw }}", []), ("$ecret", ["plain_password"]), ("${PW:-guest}", ["plain_password"])],
+)
+def test_placeholder_is_no_plain_password(password: str, codes: list[str]) -> None:
+    text = json.dumps(DEFINITIONS | {"users": [{"name": "billing", "password": password}]})
+    findings = check_definitions_file(read_permission_file(text.encode()))
+    assert [one.code for one in findings if "password" in one.code] == codes
+
+
+def test_conditional_task_does_not_hide_an_administrator() -> None:
+    text = b"- {rabbitmq_user: user=a tags=administrator, when: dev}\n- {rabbitmq_user: user=a, when: not dev}"
+    assert [user.tag_list for user in read_permission_file(text).definitions.users] == [("administrator",)]
 
 
 def test_only_the_answers_that_depend_on_an_unresolved_entry_are_undecidable() -> None:

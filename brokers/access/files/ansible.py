@@ -15,7 +15,9 @@ _MODULE: Final = re.compile(r"(?:\w+\.\w+\.)?rabbitmq_(user|queue|exchange)")
 _ARGUMENT: Final = re.compile(r"""\s*+(\w++)=(?:"([^"]*+)"|'([^']*+)'|(?!["'])((?:\{\{[^{}]*+\}\}|\S)*+))(?=\s|$)""")
 _DENY: Final = "^$"
 _CONDITIONS: Final = "Tasks are read as if their `when` conditions were true."
-_INCLUDES: Final = re.compile(r"roles|(?:[\w.]+\.)?(?:include|(?:include|import)_(?:tasks|role|playbook))")
+_INCLUDES: Final = re.compile(r"(?:[\w.]+\.)?(?:include|(?:include|import)_(?:tasks|role|playbook))")
+# Plays and tasks are at the top level, or in these lists.
+_TASK_PATH: Final = re.compile(r"(?:\.\w*tasks)?\[\d+\](?:\.(?:\w*tasks|handlers|block|rescue|always)\[\d+\])*")
 
 
 class AnsibleReader:
@@ -30,7 +32,8 @@ class AnsibleReader:
         """Return whether a mapping is a task of a RabbitMQ module."""
         if not task.path.endswith("]"):
             return False
-        if any(map(_INCLUDES.fullmatch, task.fields)):
+        has_roles = is_play(task) and task.get("roles").value
+        if has_roles or (_TASK_PATH.fullmatch(task.path) and any(map(_INCLUDES.fullmatch, task.fields))):
             self.includes.append(Unresolved(task.place, "Warren doesn't read included tasks and roles"))
         if any("rabbitmq" in module for module in task.get("module_defaults").fields):
             self._vhost = Unknown("may come from module_defaults")
@@ -94,6 +97,10 @@ class AnsibleReader:
             contents.unresolved.append(Unresolved(place, f"the user to delete {why}", grants=False))
         elif user in contents.tags:
             contents.unresolved.append(Unresolved(place, f"this deletes {user}, which an earlier task adds", str(user)))
+
+
+def is_play(node: Node) -> bool:
+    return "hosts" in node.fields and bool(_TASK_PATH.fullmatch(node.path))
 
 
 def _find_module(task: Node) -> tuple[str, Node] | None:

@@ -51,7 +51,7 @@ class Contents:
     users: list[FileUser] = field(default_factory=list)
     rows: dict[tuple[str, str], PermissionRow] = field(default_factory=dict)
     topics: dict[tuple[str, str, str], TopicRow] = field(default_factory=dict)
-    tags: dict[str, Any] = field(default_factory=dict)
+    tags: dict[str, list[str]] = field(default_factory=dict)
     queues: list[Queue] = field(default_factory=list)
     exchanges: list[Exchange] = field(default_factory=list)
     unresolved: list[Unresolved] = field(default_factory=list)
@@ -92,7 +92,10 @@ class Contents:
         for what, why in (("user", explain(name or None)), ("a tag", unknown_tag)):
             if why:
                 self.unresolved.append(Unresolved(place, f"{what} {why}", grants=False))
-        self.tags[_name(place, "user", name)] = () if unknown_tag else tags or ()
+        user = _name(place, "user", name)
+        # Which of several entries for a user applies can depend on a condition.
+        known = () if unknown_tag else User(user, tags or ()).tag_list
+        self.tags[user] = list(dict.fromkeys((*self.tags.get(user, ()), *known)))
 
     def add_object(self, place: str, kind: str, name: object, vhost: object, exchange_type: object = None) -> None:
         """Add a queue or an exchange."""

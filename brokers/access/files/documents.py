@@ -25,7 +25,8 @@ _BASE64: Final = re.compile(r"(?:e[w-z]|77u/)[A-Za-z0-9+/\s]{40,}=*\s*")
 _COPIES: Final = frozenset({"metadata", "status"})
 _PERMISSION_KEY: Final = re.compile(r"(?:configure|write|read)_permissions?|perms|rabbitmq_user_permissions")
 _PERMISSION_TEXT: Final = re.compile(
-    r"\b(?:(?:set|clear)_(?:topic_)?permissions|set_user_tags|declare permissions?|import_definitions|configure_priv)\b"
+    r"\b(?:(?:set|clear)_(?:topic_)?permissions|set_user_tags|import_definitions|configure_priv)"
+    r"|declare (?:permission|user)|(?:permissions|users) declare|rabbitmqadmin\b.{0,300}\simport\s|/api/definitions"
     r"|default_permissions\.|\"tags\"\s*:\s*\[?\s*\"administrator"
     r"|/api/(?:topic-permissions|permissions|users)/|[\"']?\bconfigure[\"']?\s*:\s*[\"'.^]"
 )

@@ -9,12 +9,16 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+from brokers.access.files.ansible import is_play
 from brokers.access.files.contents import UNNAMED, Contents, Unresolved, explain
 from brokers.access.files.nodes import Node
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 
 _KIND: Final = re.compile(r"(?:^|[._])(user|vhost|queue|exchange)(?:s?$|s_)")
-_REMOVED: Final = re.compile(r"absent|remove|delete")
+_REMOVED: Final = re.compile(r"users_(?:to_)?(?:absent|removed?|deleted?)$|(?:absent|removed?|deleted?)_users$")
+# Roles and images create this user as an administrator.
+_ADMIN: Final = re.compile(r"rabbit\w{0,40}_(?:admin|default)_user(?:name)?", re.IGNORECASE)
+_BOOLEANS: Final = frozenset({"true", "false", "yes", "no"})
 # A command's output omits the user or vhost that the command was given.
 _OUTPUT: Final = re.compile(r"(\[\d+\])?")
 
@@ -36,6 +40,7 @@ class ListReader:
     def __init__(self, contents: Contents) -> None:
         self._contents = contents
         self._users: list[tuple[Node, object]] = []
+        self._admins: list[Node] = []
         # Permissions without a user. They are fine if an alias repeats them for one.
         self.strays: list[Node] = []
 
@@ -45,11 +50,17 @@ class ListReader:
         # The second is an edit in one of Warren's plans.
         if fields.get("state") == "absent" or "operation" in fields:
             return None
+        if _REMOVED.search(entry.key):
+            return None
+        if entry.text.lower() in _BOOLEANS:
+            return None
+        if entry.text and _ADMIN.fullmatch(entry.key):
+            self._admins.append(entry)
         if entry.text and outer.kind == "user" and _is_user_list(entry):
             reason = f"a user {explain(entry.text) or 'has only a name'}"
             self._contents.unresolved.append(Unresolved(entry.place, reason))
         # An Ansible play's `user` is an SSH login.
-        if not fields or "hosts" in fields:
+        if not fields or is_play(entry):
             return outer
         names = {outer.kind: fields.get("name")}
         user = entry.get("user", "username").text or entry.get("userReference").get("name").text or names.get("user")
@@ -58,12 +69,17 @@ class ListReader:
             self._contents.add_object(entry.place, outer.kind, names[outer.kind], owner.vhost, fields.get("type"))
         if user and (outer.kind == "user" or "tags" in fields):
             self._users.append((entry, user))
+        elif outer.kind == "user" and _is_user_list(entry) and not _holds_users(entry):
+            reason = "Warren doesn't read users without a `user` or `name` field"
+            self._contents.unresolved.append(Unresolved(entry.place, reason))
         self._read_permission(entry, owner)
         return owner
 
     def finish(self) -> None:
         contents = self._contents
         granted = {user for user, _ in contents.rows}
+        # RabbitMQ creates no default user if it loads definitions.
+        self.strays += (one for one in self._admins if one.text not in granted and not contents.definitions)
         for entry, user in self._users:
             name, tags = None if explain(user) else str(user), entry.get("tags")
             is_admin = any("administrator" in one.text for one in tags.iter_entries())
@@ -99,7 +115,13 @@ class ListReader:
         self._contents.add_permission(entry.place, owner.user or unnamed, owner.vhost or unnamed, values)
 
 
+def _holds_users(entry: Node) -> bool:
+    """Return whether a mapping only groups entries that name their users."""
+    items = [item for child in entry.iter_children() for item in child.iter_entries() if item.fields]
+    return bool(items) and all(item.get("user", "username").text for item in items)
+
+
 def _is_user_list(entry: Node) -> bool:
     """Return whether an entry is in a variable such as `rabbitmq_users`."""
     path = entry.path.lower()
-    return "rabbit" in path and "users" in path.rpartition(".")[2] and not _REMOVED.search(path)
+    return "rabbit" in path and "users" in path.rpartition(".")[2]

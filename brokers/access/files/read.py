@@ -30,9 +30,12 @@ _OTHER_FILES: Final = (
         "This is Terraform source, which may use variables. Check the output of `terraform show -json PLAN` instead.",
     ),
     (r"^kind: *SealedSecret|^sops:|\A\$ANSIBLE_VAULT", "The file is encrypted. Decrypt it first."),
-    (r"^[ \t]*\{[{%]|\.Values\b", f"The file is a template. {RENDER_FIRST}"),
+    (r"^[ \t]*\{[{%]|\.Values\b", f"The file is or contains a template. {RENDER_FIRST}"),
     (r'\A\s*\{\s*"edits"\s*:', "This is a plan. Check it with `warren access apply BROKER FILE --dry-run`."),
-    (r"^[^#\n]*rabbitmq(?:ctl|admin)\b.*permission", f"This is a script. Run it on a test broker. {_EXPORT}"),
+    (
+        r"^[^#\n]*rabbitmq(?:ctl|admin)\b.*permission",
+        f"This is a script, or runs one. Run it on a test broker. {_EXPORT}",
+    ),
     (
         r"^(?:(?:management\.)?load_definitions|definitions\.local\.path) *=",
         "This is a rabbitmq.conf. Check the definitions file that it loads.",
