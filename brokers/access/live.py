@@ -107,12 +107,16 @@ class LiveAccess:
             return AccessDecision(None, (f"{question.user} connected before it lost this permission.", _STILL_CACHED))
         if decision is None and (question.user, question.vhost) in self.namesakes:
             return AccessDecision(None, (f"{question.user} is connected, and an external backend may allow this.",))
-        is_unrecorded = (question.user, question.vhost) in self.earlier.unrecorded
-        # Unlike consumers, publishers can't be ruled out by what RabbitMQ lists.
-        if decision is None and is_unrecorded and question.operation == "basic.publish":
-            why = f"{question.user} connected before Warren began recording permissions."
-            return AccessDecision(None, (why, _STILL_CACHED))
+        # Unlike consumers, publishers and pollers can't be ruled out by what RabbitMQ lists.
+        if decision is None and question.operation in {"basic.publish", "basic.get"}:
+            return self.decide_unrecorded(question)
         return decision
+
+    def decide_unrecorded(self, question: Question) -> AccessDecision | None:
+        if (question.user, question.vhost) not in self.earlier.unrecorded:
+            return None
+        why = f"{question.user} connected before Warren began recording permissions."
+        return AccessDecision(None, (why, _STILL_CACHED))
 
     def annotate(self, question: Question, decision: AccessDecision) -> AccessDecision:
         """Add to a denial that the user's open connections can still do it, or that this is unknown."""

@@ -50,11 +50,13 @@ def build_permissions_table(
         return row.user, " ".join(users[row.user].tag_list) if row.user in users else "", row.vhost
 
     def generate_rows() -> Iterator[Sequence[str]]:
+        unlisted = {(client.user, client.vhost): client for client in clients}
         for row in rows:
-            yield *identify(row), "", row.configure, row.write, row.read, "permission", ""
+            client = unlisted.pop((row.user, row.vhost), None)
+            yield *identify(row), "", row.configure, row.write, row.read, "permission", client.summary if client else ""
         for topic in topics:
             yield *identify(topic), topic.exchange, "", topic.write, topic.read, "permission", ""
-        for client in clients:
+        for client in unlisted.values():
             yield *identify(client), "", *["unknown"] * 3, "connection", client.summary
         if note:
             yield *[""] * 7, "note", note

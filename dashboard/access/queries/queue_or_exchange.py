@@ -100,7 +100,7 @@ def compute_user_access_to_object(
         ]
         if any(answer.mark != "no" for answer in may):
             people.append(UserAccessRow(index.access.users.get(user) or User(user), may))
-        if any(answer.mark == "no" for answer in may):
+        if any(answer.mark in {"no", "open"} for answer in may):
             denied.append(user)
     listed = {person.user.name for person in people}
     others = (account for account in index.access.users.values() if account.name not in listed)
@@ -134,7 +134,9 @@ def _decide_with_open_connections(
         permitted = _decide_access_for_operation(index, fields)
     else:
         permitted = OperationAccess("no", f"{question.user} has no permissions in vhost {question.vhost}.")
-    if permitted.mark != "no" or (connected := live.decide(question)) is None:
+    if permitted.mark != "no":
+        return permitted
+    if (connected := live.decide(question) or live.decide_unrecorded(question)) is None:
         return permitted
     return OperationAccess("live" if connected.allowed else "open", " ".join(connected.why))
 

@@ -8,6 +8,7 @@ from brokers.access.history import record_access_changes
 from brokers.access.state import fetch_records
 from brokers.core import by_broker
 from tests.support.waiting import wait_until
+from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
 
@@ -30,7 +31,12 @@ def test_answer_is_complete_only_if_the_history_rules_out_a_connected_user(any_f
     first = connect()
     record_access_changes(broker, fetch_records(broker))
     assert ask("amq.fanout") == (False, False, False)
-    assert feed.user in feed.api.get(f"{feed.access}/who?vhost={feed.vhost}&operation=basic.get&queue=feed")["note"]
+    who = f"{feed.access}/who?vhost={feed.vhost}&queue=feed&operation="
+    assert feed.user in feed.api.get(f"{who}basic.consume")["note"]
+    assert (feed.user, False) in {(one["name"], one["certain"]) for one in feed.api.get(f"{who}basic.get")["allowed"]}
+    tab = Page.open(feed.browser, f"{feed.access}/object", vhost=feed.vhost, queue="feed").text
+    assert f"{feed.user} Unknown Unknown Unknown" in tab
+    assert "Incomplete." in tab
 
     first.stop()
     wait_until(lambda: not feed.real.api("GET", f"vhosts/{feed.vhost}/connections"), 30, "the connection is gone")

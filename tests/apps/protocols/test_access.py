@@ -18,7 +18,7 @@ from brokers.access.history import record_access_changes
 from brokers.access.state import fetch_records
 from brokers.core import by_broker
 from dashboard.accounts.models import Role
-from tests.brokers.polling.conftest import tick
+from tests.brokers.polling.conftest import read, tick
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
@@ -27,7 +27,7 @@ from tests.support.servers.network_servers import slapd
 from tests.support.waiting import wait_until
 from tests.support.warren.pages import Page, signed_in
 
-__all__ = ["tick"]
+__all__ = ["read", "tick"]
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 PROTOCOLS = ("amqp091", "amqp10", "mqtt-qos0", "mqtt-qos1", "stomp", "stream")
 KEY = rsa.generate_private_key(65537, 2048)
@@ -153,7 +153,7 @@ class Auditor:
         assert [user for user in receivers | publishers if user not in page] == []
 
 
-def test_answers_list_every_active_client_before_and_after_a_revocation(secured, running, tick, transactional_db):
+def test_answers_list_every_active_client_before_and_after_a_revocation(secured, running, tick, read, transactional_db):
     auditor, users = Auditor(secured, tick), {one.user for one in running}
     with ThreadPoolExecutor(len(running)) as pool:
         try:
@@ -176,6 +176,12 @@ def test_answers_list_every_active_client_before_and_after_a_revocation(secured,
             auditor.assert_lists(running, receivers, publishers)
             auditor.record_history()
             auditor.assert_lists(running, receivers, publishers)
+            # Only the definitions show which backends are enabled.
+            read(auditor.row)
+            auditor.assert_lists(running, receivers, publishers)
+            assert "OAuth 2 or LDAP" in auditor.read_csv(f"vhost?name={VHOST}")[""]["note"]
+            revoked = auditor.read_csv(f"vhost?name={VHOST}")["internal-stomp"]
+            assert (revoked["read"], "is still consuming" in revoked["note"]) == ("^$", True)
             findings = auditor.api.get(f"{auditor.access}/findings?kind=revoked_access")["items"]
             assert {one["user"] for one in findings} == {user for user in receivers if user.startswith("internal")}
 
