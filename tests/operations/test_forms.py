@@ -242,7 +242,7 @@ def test_vhost_settings_can_be_changed_and_undone(
     any_broker.api("PUT", f"vhosts/{vhost}", {"description": "The shop", "tags": "eu,live"})
     settings = Page.open(admin, f"/brokers/{shop.pk}/access/vhost", name=vhost).follow("Settings…")
     asked = settings.press("Save", tracing="1", default_queue_type="quorum")
-    assert "This vhost has 1 classic queue: mails." in asked.text
+    assert f"Vhost {vhost} has 1 classic queue: mails." in asked.text
     assert any_broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
     page = asked.press("Set vhost")
     assert f"Vhost {vhost} was saved." in page.text
@@ -268,11 +268,14 @@ def test_dry_run_counts_the_queues_of_the_old_default_type(shop: Broker, any_bro
         return response.json()
 
     [note] = set_vhost(default_queue_type="quorum", dry_run=True)["preview"]["notes"]
-    assert note.startswith("This vhost has 1 classic queue: mails.")
+    assert note.startswith(f"Vhost {vhost} has 1 classic queue: mails.")
     for unchanged in ({"default_queue_type": "classic"}, {"description": "Shop"}):
         assert set_vhost(**unchanged, dry_run=True)["preview"]["notes"] == []
     # Scripts need no confirmation.
-    assert "was saved" in set_vhost(default_queue_type="quorum")["sentence"]
+    saved = set_vhost(default_queue_type="quorum")
+    assert "was saved" in saved["sentence"]
+    undo = api.call("POST", f"/brokers/{shop.pk}/operations/undo", {"entry": saved["entry"], "dry_run": True})
+    assert "has 1 quorum queue: jobs." in undo.json()["preview"]["notes"][-1]
 
 
 def test_form_warns_about_a_trailing_space(shop: Broker, admin: Client, vhost: str) -> None:

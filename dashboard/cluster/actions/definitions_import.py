@@ -18,7 +18,8 @@ from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.rabbitmq.definitions.comparison import Comparison, Difference, Status
 from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores, plan_import
-from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS
+from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS, VHOSTS
+from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
 from brokers.topology import definition_uploads
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, AuditedAction, act, get_startup_actor
@@ -35,6 +36,7 @@ from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions.steps import StepRunner
+from dashboard.operations.queries.effects import describe_default_queue_type_changes
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects
@@ -68,27 +70,37 @@ def preview_import(actor: Actor, broker: Broker, vhost: str, differences: Sequen
     """Count the messages that an import would destroy. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, broker, vhost)
     with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
-        return _build_preview(counter, vhost, differences)
+        return _build_preview(actor, counter, vhost, differences)
 
 
-def _build_preview(counter: QueueCounter, vhost: str, differences: Sequence[Difference]) -> Preview:
+def _build_preview(actor: Actor, counter: QueueCounter, vhost: str, differences: Sequence[Difference]) -> Preview:
     broker = counter.broker
     steps = [batch.step for batch in plan_import(differences) if batch.step is not None]
     losses, effects = count_messages_lost_by_steps(counter, steps), find_side_effects(counter.calls, steps)
     deletions = sum(difference.status is Status.EXTRA for difference in differences)
+    deleted = (f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
+    warnings = describe_default_queue_type_changes(counter.calls, _list_vhost_changes(differences))
     preview = Preview(
         DestructiveAction.IMPORT,
         (broker,),
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {format_change_count(len(differences))}",
         losses=losses,
-        notes=(f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
-        if deletions
-        else (),
+        notes=(*(deleted if deletions else ()), *warnings),
         undo=describe_what_undo_restores(differences) + effects.describe_unrestorable_objects(),
-        always=bool(deletions),
+        # A warning must not stop a script.
+        always=bool(deletions or (warnings and actor.via is ActionSource.PAGE)),
     )
     return preview if preview.lost_message_count == 0 else replace(preview, typed=vhost or broker.name)
+
+
+def _list_vhost_changes(differences: Sequence[Difference]) -> list[Step]:
+    """These include a default queue type that RabbitMQ resets because the file omits it."""
+    changed = (one for one in differences if one.section is VHOSTS and one.status is Status.CHANGED)
+    return [
+        Step("vhost.set", {"vhost": one.name, **{change.setting: change.new for change in one.changes}})
+        for one in changed
+    ]
 
 
 def start_import(
@@ -111,7 +123,7 @@ def start_import(
     if not differences:
         return ImportResult(None, total=0, applied=0, message="Nothing to import.")
     with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
-        allowance = require_confirmation(actor, _build_preview(counter, vhost, differences), consent)
+        allowance = require_confirmation(actor, _build_preview(actor, counter, vhost, differences), consent)
         with _audit_import(actor, broker, vhost, differences, allowance) as entry:
             if len(differences) > MAX_INLINE and on_progress is None:
                 with transaction.atomic():

@@ -27,7 +27,7 @@ from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError
 from dashboard.operations.queries.effects import (
     add_delivery_limit_warning,
     describe_collected_messages,
-    describe_default_queue_type_change,
+    describe_default_queue_type_changes,
     describe_deletion_side_effects,
     describe_policy_caveats,
     describe_running_taps,
@@ -225,9 +225,9 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     # A connection's name is two addresses and an arrow, which nobody can type.
     name = "close" if operation.kind == "connection" else describe_changed_object(step.values)
     counted = replace(counted, undo=undo, typed=name if counted.needs_confirmation else "")
-    warning = describe_default_queue_type_change(counter.calls, change)
+    warnings = describe_default_queue_type_changes(counter.calls, [step])
     # The undo text of vhost.set is about new vhosts.
-    return replace(counted, notes=(*notes, warning), always=True, undo="") if warning else counted
+    return replace(counted, notes=(*notes, *warnings), always=True, undo="") if warnings else counted
 
 
 def _describe_result(change: Change, row: AuditStep) -> str:

@@ -43,7 +43,11 @@ from dashboard.operations.actions import step_report
 from dashboard.operations.actions.operations import OperationResult, audit_operation, require_permission
 from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
 from dashboard.operations.actions.steps import StepRunner
-from dashboard.operations.queries.effects import add_delivery_limit_warning, format_name_list
+from dashboard.operations.queries.effects import (
+    add_delivery_limit_warning,
+    describe_default_queue_type_changes,
+    format_name_list,
+)
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects
@@ -189,6 +193,7 @@ def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Se
     steps = [undo_step.step for undo_step in undo_steps]
     _refuse_if_objects_changed(counter.calls, entry, undo_steps)
     later = _describe_side_effects_of_undo(counter.calls, steps)
+    later += describe_default_queue_type_changes(counter.calls, steps)
     losses = count_messages_lost_by_steps(counter, steps)
     change = f"Change to undo: {entry.detail}" if entry.outcome == ActionOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from brokers.core import clock
@@ -84,15 +84,22 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
         yield "Exchange links delete their queues on the upstream broker, with any messages that are waiting there."
 
 
-def describe_default_queue_type_change(calls: OperationCalls, change: Change) -> str:
-    """Return a warning if a vhost's new default queue type affects existing queues, or else "". Raises BrokerError."""
-    new = change.body.get("default_queue_type")
-    if change.operation.name != "vhost.set" or change.record is None or not new:
+def describe_default_queue_type_changes(calls: OperationCalls, steps: Iterable[Step]) -> list[str]:
+    """Return a warning for each vhost whose new default queue type affects existing queues. Raises BrokerError."""
+    warnings = (_describe_default_queue_type_change(calls, step) for step in steps if step.operation == "vhost.set")
+    return list(filter(None, warnings))
+
+
+def _describe_default_queue_type_change(calls: OperationCalls, step: Step) -> str:
+    vhost = step.values["vhost"]
+    new = normalize_queue_type((step.body or step.values).get("default_queue_type"))
+    record = calls.fetch_json("vhosts", vhost, disable_stats="true") if new else None
+    if record is None:
         return ""
-    old = normalize_queue_type(change.record.get("default_queue_type")) or fetch_default_queue_type(calls.client)
+    old = normalize_queue_type(record.get("default_queue_type")) or fetch_default_queue_type(calls.client)
     if old == new:
         return ""
-    queues = calls.fetch_json("queues", change.values["vhost"], disable_stats="true") or ()
+    queues = calls.fetch_json("queues", vhost, disable_stats="true") or ()
     # The default doesn't apply to transient, exclusive and auto-delete queues.
     names = sorted(
         queue["name"]
@@ -104,7 +111,7 @@ def describe_default_queue_type_change(calls: OperationCalls, change: Change) ->
     if not names:
         return ""
     return (
-        f"This vhost has {format_count_with_noun(len(names), f'{old} queue')}: {format_name_list(names)}. "
+        f"Vhost {vhost} has {format_count_with_noun(len(names), f'{old} queue')}: {format_name_list(names)}. "
         f"With {new} as the default, clients that declare an existing {old} queue without a type can fail with "
         f"PRECONDITION_FAILED (406). Set x-queue-type to {old} in those clients first."
     )

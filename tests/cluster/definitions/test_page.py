@@ -43,6 +43,15 @@ def test_selected_rows_are_imported_once_and_undone(shop, admin, any_broker, vho
     assert queue_names(any_broker, vhost) == []
 
 
+def test_new_default_queue_type_needs_a_confirmation_only_on_the_page(shop, admin, api, any_broker, vhost):
+    any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
+    file = {"vhosts": [{"name": vhost, "metadata": {"default_queue_type": "quorum"}}]}
+    assert f"Vhost {vhost} has 1 classic queue: mails." in submit(admin, shop, file=upload(file)).press("Import").text
+    assert any_broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
+    post(api, shop, "import", file)
+    assert any_broker.api("GET", f"vhosts/{vhost}")["default_queue_type"] == "quorum"
+
+
 def test_two_files_can_be_compared(shop, admin, vhost):
     page = submit(admin, shop, vhost=vhost, file=upload(with_queues("a", "x")), second=upload(with_queues("b", "x")))
     assert "1 identical New 1 · queue a" in page.text
