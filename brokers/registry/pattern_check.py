@@ -99,10 +99,12 @@ def _iter_warnings(kind: str, place: str, selection: NameSelection, vhosts: list
             yield _describe(kind, pattern, place, advice)
     is_included = NameSelection(selection.include).build_name_matcher()
     included = {name for names in vhosts for name in filter(is_included, names)} if selection.exclude else set()
-    for pattern in selection.exclude:
+    for pattern in selection.exclude if included else ():
         if not any(filter_names(pattern, included)):
-            advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, included) or _WHOLE_NAMES
-            yield f'"{pattern}" excludes no selected {kind}{place}. {advice}'
+            advice = explain_pattern_mistake(pattern) or explain_near_miss(pattern, included)
+            if not advice and (" " in pattern or any(filter_names(f"*{pattern}*", included))):
+                advice = _WHOLE_NAMES
+            yield f'"{pattern}" excludes no selected {kind}{place}. {advice}'.rstrip()
 
 
 def _describe(kind: str, pattern: str, place: str, advice: str) -> str:

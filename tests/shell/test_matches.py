@@ -51,7 +51,8 @@ def test_exclusion_that_excludes_nothing_gets_a_warning(shop: Broker) -> None:
     for pattern in ("dlq", ".dlq", "*.dlq *.test"):
         assert f'"{pattern}" excludes no selected queue. A pattern must match' in read_matches(root, exclude=pattern)
     assert "excludes no selected queue. Patterns are case-sensitive." in read_matches(root, exclude="*.DLQ")
-    assert "excludes no selected queue" in read_matches(root, include="orders.?", exclude="*.dlq")
+    assert read_matches(root, include="orders.?", exclude="*.dlq").endswith("excludes no selected queue.")
+    assert "excludes no" not in read_matches(root, include="typo", exclude="*.dlq")
     assert "excludes no" not in read_matches(root, exclude="*.dlq")
     for field in ("include", "exclude"):
         assert 'Use "orders.[!d]*".' in read_matches(root, **{field: "orders.[^d]*"})
