@@ -229,7 +229,8 @@ def _encode_queue_details(
         library = libraries.recognize(name, draft, stored)
         namesake = strip_dead_letter_affix(name.name)
         has_namesake = namesake != name.name and (name.vhost, namesake) in drafts
-        # `mailer-error` is only a guess even with `mailer`.
+        # `mailer-error` is only a guess even with `mailer`, and a work queue once an application subscribes to it.
+        has_namesake &= draft.named_like_dlq or not was_consumed(name)
         lacks_namesake = draft.named_like_dlq != has_namesake
         # A release that recognizes more names must not reclassify a known work queue by its name alone.
         stays_work_queue = lacks_namesake and stored.type is not None and not stored.named_like_dlq

@@ -21,6 +21,7 @@ from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.messages.dead_letters import Shop
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.waiting import wait_until
 from tests.support.warren.pages import read_html
 
 __all__ = ["read"]
@@ -109,3 +110,12 @@ def test_error_suffix_with_a_hyphen_requires_a_namesake(any_broker: TestBroker, 
     read(broker)
     assert {name: load_detail(broker, Kind.QUEUE, vhost, name).is_dead_letter_queue for name in expected} == expected
     assert not load_detail(broker, Kind.QUEUE, vhost, "mailer-error").is_confirmed_dead_letter_queue
+
+    def is_work_queue() -> bool:
+        read(broker)
+        return not load_detail(broker, Kind.QUEUE, vhost, "mailer-error").is_dead_letter_queue
+
+    with any_broker.connect(vhost) as connection:
+        connection.channel().basic_consume("mailer-error", lambda *_: None)
+        wait_until(is_work_queue, 30, "the consumer is listed")
+    assert is_work_queue()
