@@ -34,6 +34,9 @@ from brokers.rabbitmq.own_queues import is_tap_object
 PAGE_SIZE = 500
 # Up to 4.0, an unknown path returns 406 if the request accepts only JSON.
 NO_SUCH_ADDRESS = frozenset({404, 406})
+# RabbitMQ caches its lists of queues, channels and connections for five times as long as they took. A list that waited
+# for a frozen node is then served for minutes. Any sample range bypasses the cache, and this one adds no samples.
+UNCACHED = {"node_stats_age": "5", "node_stats_incr": "5"}
 # The queue columns that a poll needs. Selecting columns shrinks the response but doesn't reduce the broker's work.
 QUEUE_COLUMNS = (
     "name,vhost,type,state,node,leader,members,online,durable,auto_delete,exclusive,arguments,policy,operator_policy,"
@@ -181,7 +184,7 @@ class Management(BaseManagement):
         The queues are fetched in one request if possible, because pagination costs the broker more CPU time. See "Cost
         to the broker" in benchmarks/README.md.
         """
-        return self._fetch_queue_list(vhost, {"columns": columns} if columns else {})
+        return self._fetch_queue_list(vhost, UNCACHED | ({"columns": columns} if columns else {}))
 
     def list_queue_definitions(self, vhost: str | None = None) -> list[Queue]:
         """Return the queues without their statistics. This request is cheap for the broker.
@@ -238,7 +241,7 @@ class Management(BaseManagement):
 
         The monitoring tag is required to see other users' channels.
         """
-        return self._fetch_list(["channels"], ChannelInfo, {"columns": _CHANNEL_COLUMNS})
+        return self._fetch_list(["channels"], ChannelInfo, UNCACHED | {"columns": _CHANNEL_COLUMNS})
 
     def list_channel_activity(self, vhost: str) -> list[ChannelInfo]:
         """Return a vhost's channels with their average message rates over the last 45 seconds."""
@@ -277,7 +280,7 @@ class Management(BaseManagement):
             "name,vhost,user,state,protocol,peer_host,connected_at,user_provided_name,client_properties.client_id,"
             "client_properties.connection_name,client_properties.product,client_properties.client_api"
         )
-        return self._fetch_list(["connections"], ConnectionInfo, {"columns": columns})
+        return self._fetch_list(["connections"], ConnectionInfo, UNCACHED | {"columns": columns})
 
     def list_user_connections(self, user: str) -> list[ConnectionInfo]:
         """Return the names and vhosts of a user's connections, including those that the statistics don't list yet."""

@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import requests
 
+from brokers.rabbitmq.management.client import UNCACHED
 from dashboard.demo.local_rabbitmq import LocalBroker
 from tests.support.rabbitmq.brokers import TestBroker
 
@@ -48,7 +49,8 @@ def fetch_responses(
             session.trust_env = False
             session.headers["Accept-Encoding"] = "identity"
             for url in urls:
-                response = session.get(url.format(node=nodes[0].node), timeout=_TIMEOUT_S)
+                query = UNCACHED if url.endswith(("/api/queues", "/api/channels")) else {}
+                response = session.get(url.format(node=nodes[0].node), params=query, timeout=_TIMEOUT_S)
                 responses[url] = (response.status_code, response.content.decode())
         return responses
 
