@@ -90,6 +90,23 @@ def test_one_or_two_bursts_of_expiry_are_brief(shop: ScriptedBroker, expired) ->
     assert [one.severity for one in shop.run(6, lambda: work(20)).findings] == ["warning"]
 
 
+@pytest.mark.parametrize(("later", "has_ended"), [([0, 0, 0, 1] * 3, True), ([0, 0, 0, *[1] * 9], False)])
+def test_only_a_run_of_small_steps_continues_an_uncounted_steady_loss(clock, later, has_ended) -> None:
+    shop = ScriptedBroker(clock, discards.DETECTOR, step_s=20)
+    shop.totals = {}
+    queue = shop.declare("jobs", arguments={"x-message-ttl": 3000})
+    queue.update(consumers=1)
+    steps = iter([0, 0, *[20] * 7, *later, 0, 0])
+
+    def work() -> None:
+        for name, count in {"published": 20 + next(steps), "delivered": 20, "acknowledged": 20}.items():
+            queue[name] += count
+
+    assert shop.run(9, work).findings
+    shop.run(14, work)
+    assert bool(shop.endings) == has_ended
+
+
 def test_loss_without_evidence_is_reported_on_the_broker(shop: ScriptedBroker) -> None:
     for name in ("amqp10-a", "amqp10-b"):
         shop.declare(name).update(consumers=1, delivered=float("nan"))

@@ -40,6 +40,8 @@ class Loss:
     candidates: tuple[int, ...] = ()
     # How many of the messages can be a sampling error.
     margin: float = 0
+    # A counter of the broker rose with each step.
+    is_counted: bool = True
 
 
 @dataclass(slots=True)
@@ -157,7 +159,8 @@ def _add_losses(
             losses.unexplained[counter] = Loss(reason, ledger.times_s, rest, tuple(candidates.tolist()))
     for column in np.flatnonzero(named & ~is_temporary).tolist():
         if ledger.settings[column].drops(reason):
-            loss = Loss(reason, ledger.times_s, totals[:, column], margin=found.error[column] + found.noise[column])
+            margin = found.error[column] + found.noise[column]
+            loss = Loss(reason, ledger.times_s, totals[:, column], margin=margin, is_counted=counted is not None)
             losses.by_queue[int(ledger.slots[column]), reason] = loss
 
 

@@ -63,8 +63,11 @@ class Episode(msgspec.Struct, omit_defaults=True):
         times_ms = np.rint(loss.times_s * 1000).astype(np.int64)
         steps = np.diff(loss.totals, prepend=loss.totals[0])
         rows = np.flatnonzero((steps > 0) & (times_ms > max(self.last_ms, after_ms))).tolist()
+        is_after_pause = np.diff([self.last_ms, *times_ms[rows]]) > _STEADY_GAP_MS
+        is_isolated = np.count_nonzero(~is_after_pause) < 2 and is_after_pause[:1].any()
+        has_ended = not self.is_open or (is_isolated and not loss.is_counted and self.hold_ms == _STEADY_HOLD_MS)
         # A loss that has ended is no evidence for a new one.
-        if not self.is_open and steps[times_ms <= self.last_ms].any() and steps[rows].sum() <= loss.margin:
+        if has_ended and steps[times_ms <= self.last_ms].any() and steps[rows].sum() <= loss.margin:
             return
         for row in rows:
             self._add(int(times_ms[row - 1]), int(times_ms[row]), float(steps[row]))
