@@ -152,6 +152,9 @@ def test_verdict_matches_what_stops_with_each_node(cluster, warren):
         poll(row.pk)
         return [(one.severity, one.title) for one in get_current_findings(row.pk).findings if one.kind == "node"]
 
+    def list_stopped():
+        return names - list_working_queues(first, names)
+
     def predict(node):
         [check] = json.loads(warren("restart_check", "prod", node.node, "--json")[1])["nodes"]
         return {queue["name"] for queue in check["queues"]}
@@ -175,7 +178,7 @@ def test_verdict_matches_what_stops_with_each_node(cluster, warren):
     names = names.union(*(declare(node, ARGUMENTS) for node in cluster.nodes))
     # The first node comes last, because Warren connects to it.
     for number, node, survivor in ((2, second, first), (3, third, first), (1, first, second)):
-        wait_until(lambda: list_working_queues(first, names) == names, 60, "every queue works")
+        wait_until(lambda: not list_stopped(), 60, f"every queue works before node {number} stops", list_stopped)
         wait_until(lambda: are_all_replicas_online(broker), 60, "every replica is online")
         expected = names - predict(node)
         assert 0 < len(expected) < len(names)
