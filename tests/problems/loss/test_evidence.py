@@ -158,3 +158,20 @@ def test_cleanup_during_a_rolling_restart_is_no_wipe(shop, clock):
     shop.other_nodes[0].figures["uptime"] = 5
     PollState.objects.update(definitions_ms=clock.now_ms + 60_000)
     assert not shop.run(4).findings
+
+
+def test_redeliveries_that_were_acked_are_no_loss_at_the_delivery_limit(clock):
+    """A new leader's counters appear before its depth, so 15 messages seem to leave without an ack."""
+    shop = ScriptedBroker(clock, discards.DETECTOR, step_s=10)
+    shop.totals = {}
+    queue = shop.declare("orders", arguments={"x-delivery-limit": 20})
+    queue.update(consumers=1, unacked=600, delivered=25, redelivered=25, acknowledged=15)
+    shop.run(3)
+    queue.update(ready=575, unacked=10)
+
+    def work() -> None:
+        queue["ready"] -= 50
+        for name in ("delivered", "redelivered", "acknowledged"):
+            queue[name] += 50
+
+    assert [one.title for _ in range(11) for one in shop.run(1, work).findings] == []

@@ -55,7 +55,7 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     steps = np.diff(totals, axis=0, prepend=0)
     totals = np.cumsum(np.where(steps <= ceiling, steps, 0), axis=0)
     if reason is Reason.DELIVERY_LIMIT:
-        totals *= ledger.redelivered[-1] >= totals[-1] * _count_least_laps(ledger)
+        totals *= _count_laps(ledger) >= totals[-1] * _count_least_laps(ledger)
     if reason in {Reason.REJECTED, Reason.DELIVERY_LIMIT}:
         is_possible, is_typical = _match_failure(ledger, reason, totals)
         is_typical &= ~is_blind | _is_steady(totals)
@@ -66,7 +66,7 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     if reason is Reason.DELIVERY_LIMIT:
         # The redeliveries are a second, independent count.
         limit = ledger.get_setting("delivery_limit")
-        laps = ledger.redelivered[-1] / np.maximum(count, 1)
+        laps = _count_laps(ledger) / np.maximum(count, 1)
         is_certain |= is_typical & (limit >= 5) & (laps <= 1.5 * limit) & (count >= 3 + noise)
         is_distinct = count >= np.maximum(noise, 1)
     else:
@@ -117,6 +117,13 @@ def _count_overdue_messages(ledger: Ledger) -> Floats:
     return totals
 
 
+def _count_laps(ledger: Ledger) -> Floats:
+    """Count the redeliveries that weren't acked. After a failover or a restart, a whole backlog is redelivered once."""
+    unacked = np.diff(ledger.delivered - ledger.acked, axis=0)
+    laps: Floats = np.clip(unacked, 0, np.diff(ledger.redelivered, axis=0)).sum(axis=0)
+    return laps
+
+
 def _count_least_laps(ledger: Ledger) -> Floats:
     """Return the redeliveries that each lost message must show. A slow loop may have begun before the period."""
     laps: Floats = 0.7 * np.minimum(ledger.get_setting("delivery_limit"), 3)
@@ -133,10 +140,11 @@ def _match_failure(ledger: Ledger, reason: Reason, totals: Floats) -> tuple[Flag
     limit = ledger.get_setting("delivery_limit")
     is_uncounted = ~ledger.is_known & (ledger.consumers > 0)
     is_consumed = (ledger.delivered[-1] > 0) | ledger.unacked.any(axis=0) | is_uncounted
-    is_over_limit = ledger.redelivered[-1] / np.maximum(totals[-1], 1) >= 0.7 * np.maximum(limit, 1)
+    laps = _count_laps(ledger)
+    is_over_limit = laps / np.maximum(totals[-1], 1) >= 0.7 * np.maximum(limit, 1)
     if reason is Reason.REJECTED:
         return is_consumed & ~(is_over_limit & (totals[-1] > 0)), ~is_over_limit
-    is_redelivering = ledger.redelivered[-1] >= _count_least_laps(ledger)
+    is_redelivering = laps >= _count_least_laps(ledger)
     return np.isfinite(limit) & is_consumed & (is_redelivering | is_uncounted), is_over_limit
 
 
