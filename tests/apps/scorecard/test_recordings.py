@@ -69,6 +69,16 @@ def test_stale_unacked_messages_of_a_frozen_node_are_no_loss():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.django_db(transaction=True)
+def test_redelivered_backlog_of_a_frozen_node_is_neither_lost_nor_stalled():
+    recording = load_recording(RECORDINGS.with_name("overloaded") / "4.3-redelivered.json.xz")
+    recording.polls = [at_s for at_s in recording.polls if at_s < 600]
+    observer = play_recording(recording, prometheus=False)
+    assert {one["title"] for one in observer.problems if one["name"] == "ledger.held.dlq"} == set()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_recording_has_all_workloads_and_no_local_details(name):
     path = RECORDINGS / f"{name}.json.xz"

@@ -14,6 +14,7 @@ from brokers.core.text.wording import format_quantity
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
 from brokers.findings.health.details import get_queue_traits
+from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup, build_queue_group
 from brokers.findings.health.steps import Step
@@ -74,8 +75,17 @@ def _detect(context: Context) -> Result:
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
     findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
+    findings = _skip_stalls_in_failover(context, findings)
     findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
     return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
+
+
+def _skip_stalls_in_failover(context: Context, findings: list[Finding]) -> list[Finding]:
+    """A node that rejoins reports its old unacked messages again, which nobody can ack."""
+    new = {one.slot for one in findings if one.code == Code.STALLED} - {one.slot for one in context.previous}
+    if new and context.snapshot.at_ms < ClusterHistory(context.snapshot).settled_ms:
+        return [one for one in findings if one.slot not in new]
+    return findings
 
 
 def _skip_expiring_by_design(context: Context, findings: list[Finding]) -> list[Finding]:
