@@ -22,6 +22,7 @@ from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ, find_rabbi
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.versions import Installation, install_rabbitmq
 from tests.support.waiting import scale_timeout
+from tests.support.warren.dashboard_server import free_port
 
 
 class _Node(LocalRabbitMQ):
@@ -37,6 +38,11 @@ class _Node(LocalRabbitMQ):
 
     def _build_environment(self, broker: LocalBroker) -> dict[str, str]:
         return super()._build_environment(broker) | {"PATH": self._search_path}
+
+    def _build_new_broker(self, version: str) -> LocalBroker:
+        """An ephemeral port can be taken by another socket while the node is down."""
+        broker = super()._build_new_broker(version)
+        return replace(broker, **{name: free_port() for name in asdict(broker) if name.endswith("_port")})
 
     def join(self, first: LocalBroker | None, number: int, cookie: str, *, prometheus: bool) -> LocalBroker:
         """Write the configuration of node `number`. `first` is node 1, or None if this is node 1."""
