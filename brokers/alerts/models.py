@@ -215,6 +215,11 @@ class Watch(models.Model):
     known_ms = models.JSONField(default=dict)
 
 
+def match_silences_to_renew(now_ms: int) -> Q:
+    """Match the weekly silences whose stored period has passed."""
+    return Q(renews_ms__range=(0, now_ms), ends_ms=models.F("renews_ms"))
+
+
 class Silence(SelectsNames):
     """Mutes matching alerts for a period. Patterns are globs, and an empty pattern matches everything."""
 
@@ -237,6 +242,10 @@ class Silence(SelectsNames):
     names = models.JSONField(null=True, blank=True)
     # The silence has expired, and the alerts that were still firing have been notified again.
     done = models.BooleanField(default=False, db_default=False)
+    # `WeeklyHours`. `starts_ms` and `ends_ms` then hold one period, which is all that Warren 1.2 sees.
+    weekly = models.JSONField(null=True, blank=True)
+    # A weekly silence repeats while this equals `ends_ms`, so Warren 1.2 can end one too.
+    renews_ms = models.BigIntegerField(null=True, blank=True, db_index=True)
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [

@@ -1,14 +1,16 @@
-"""Silences, which mute the matching problems for a limited time."""
+"""Silences, which mute the matching problems for a limited time, or at set hours every week."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 
-from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence
+from brokers.alerts.causes import is_message_loss
+from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence, match_silences_to_renew
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import RANKS
@@ -19,6 +21,8 @@ from brokers.registry.selection import EVERYTHING, NameSelection
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS
+# Without an upper bound, SQLite scans the table instead of combining two indexes.
+_LATEST_MS = 2**62
 
 
 class SilenceError(Exception):
@@ -32,7 +36,8 @@ class SilenceError(Exception):
 def create_silence(
     *,
     reason: str,
-    ends_ms: int,
+    ends_ms: int | None = None,
+    weekly: WeeklyHours | None = None,
     by_whom: str,
     starts_ms: int | None = None,
     rule: Rule | None = None,
@@ -48,18 +53,28 @@ def create_silence(
     """Create a silence. Raises SilenceError if it is invalid.
 
     `broker` and `vhost` are glob patterns, and an empty pattern matches everything. Without `starts_ms`, the silence
-    starts now.
+    starts now. Pass either `ends_ms` or `weekly`.
     """
     validate_silence(
-        reason=reason, ends_ms=ends_ms, starts_ms=starts_ms, broker=broker, vhost=vhost, selection=selection
+        reason=reason,
+        ends_ms=ends_ms,
+        weekly=weekly,
+        starts_ms=starts_ms,
+        broker=broker,
+        vhost=vhost,
+        selection=selection,
     )
     now = clock.now_ms()
+    if weekly:
+        starts_ms, ends_ms = weekly.find_period(now)
     silence = Silence(
         reason=reason.strip(),
         created_by=by_whom[:150],
         created_ms=now,
         starts_ms=now if starts_ms is None else starts_ms,
-        ends_ms=ends_ms,
+        ends_ms=ends_ms or now,
+        weekly=weekly.model_dump() if weekly else None,
+        renews_ms=ends_ms if weekly else None,
         rule=rule,
         broker=broker,
         vhost=vhost,
@@ -77,20 +92,22 @@ def create_silence(
 def validate_silence(
     *,
     reason: str,
-    ends_ms: int,
+    ends_ms: int | None = None,
+    weekly: WeeklyHours | None = None,
     starts_ms: int | None = None,
     broker: str = "",
     vhost: str = "",
     selection: NameSelection = EVERYTHING,
 ) -> None:
     """Raise SilenceError if a silence with these values would be invalid."""
-    now = clock.now_ms()
-    starts_ms = now if starts_ms is None else starts_ms
-    problems = {
-        "reason": "" if 0 < len(reason.strip()) <= _REASON_MOST else "Enter a reason.",
-        "ends": "" if max(now, starts_ms) < ends_ms else "The end must be in the future and after the start.",
-    }
-    if not problems["ends"] and ends_ms - max(now, starts_ms) > LONGEST_MS:
+    earliest_ms = max(clock.now_ms(), starts_ms or 0)
+    problems = {"reason": "" if 0 < len(reason.strip()) <= _REASON_MOST else "Enter a reason."}
+    if weekly:
+        if starts_ms is not None or ends_ms is not None:
+            problems["weekly"] = "A weekly silence repeats until you end it. Omit the start and the end."
+    elif ends_ms is None or ends_ms <= earliest_ms:
+        problems["ends"] = "The end must be in the future and after the start."
+    elif ends_ms - earliest_ms > LONGEST_MS:
         problems["ends"] = "A silence can last up to a year. To mute a rule permanently, disable it."
     for name, pattern in (("broker", broker), ("vhost", vhost), *(("object", one) for one in selection.include)):
         if len(pattern) > (200 if name == "broker" else NAME_LENGTH):
@@ -101,12 +118,45 @@ def validate_silence(
 
 def end_silence(silence: Silence) -> None:
     """End a silence now, so that notifications are sent for any alerts that are still firing."""
-    Silence.objects.filter(pk=silence.pk, ends_ms__gt=clock.now_ms()).update(ends_ms=clock.now_ms())
+    now = clock.now_ms()
+    select_unended_silences(now).filter(pk=silence.pk).update(ends_ms=now, renews_ms=None, done=False)
 
 
-def get_active_silences(now: int | None = None) -> QuerySet[Silence]:
-    now = clock.now_ms() if now is None else now
-    return Silence.objects.filter(starts_ms__lte=now, ends_ms__gt=now)
+def select_unended_silences(now: int) -> QuerySet[Silence]:
+    return Silence.objects.filter(Q(ends_ms__range=(now + 1, _LATEST_MS)) | match_silences_to_renew(now))
+
+
+def list_unended_silences(now: int) -> list[Silence]:
+    """Return the active and scheduled silences. A weekly one has its current or next period, even if none is stored."""
+    silences = list(select_unended_silences(now))
+    for silence in silences:
+        if silence.ends_ms <= now and (hours := get_weekly_hours(silence)):
+            silence.starts_ms, silence.ends_ms = hours.find_period(now)
+    return sorted(silences, key=lambda silence: (silence.ends_ms, silence.pk))
+
+
+def get_active_silences(now: int) -> list[Silence]:
+    return [silence for silence in list_unended_silences(now) if silence.starts_ms <= now]
+
+
+def get_weekly_hours(silence: Silence) -> WeeklyHours | None:
+    return WeeklyHours.model_construct(**silence.weekly) if silence.weekly else None
+
+
+def finish_silences(ended: Iterable[Silence], now: int) -> None:
+    """Record that the problems which outlasted these silences have notified, and renew the weekly ones."""
+    for silence in ended:
+        unchanged = Silence.objects.filter(pk=silence.pk, ends_ms=silence.ends_ms, renews_ms=silence.renews_ms)
+        if silence.renews_ms == silence.ends_ms and (hours := get_weekly_hours(silence)):
+            starts_ms, ends_ms = hours.find_period(now)
+            unchanged.update(starts_ms=starts_ms, ends_ms=ends_ms, renews_ms=ends_ms, done=False)
+        else:
+            unchanged.update(done=True)
+
+
+def can_hide_loss(silence: Silence) -> bool:
+    """Return whether a silence covers lost messages. A weekly one must name the problem or its alert rule."""
+    return not silence.weekly or bool(silence.fault or silence.rule_id)
 
 
 def find_silence_for_alert(alert: Alert, silences: Iterable[Silence], work_queues: WorkQueueLookup) -> Silence | None:
@@ -123,6 +173,7 @@ def is_alert_matched_by_silence(silence: Silence, alert: Alert, work_queues: Wor
         _matches_pattern(silence.broker, alert.broker.name)
         and _is_problem_matched_by_silence(silence, fault, alert.object, work_queues or WorkQueueLookup())
         and (silence.names is None or fault.name in silence.name_set)
+        and (can_hide_loss(silence) or not is_message_loss(fault, alert.rule))
     )
 
 
@@ -152,10 +203,12 @@ class BrokerSilences:
             if not names:
                 self._by_pattern.append(silence)
 
-    def find_silences_for_problem(self, fault: ProblemIdentity) -> list[Silence]:
+    def find_silences_for_problem(self, fault: ProblemIdentity, *, is_loss: bool = False) -> list[Silence]:
         """Return the silences that match a problem, even those that are limited to a single alert rule."""
         name = self._broker_name if fault.kind == "broker" else fault.name
         candidates = self._by_name.get(name, []) + self._by_pattern
+        if is_loss:
+            candidates = list(filter(can_hide_loss, candidates))
         return (
             [
                 silence

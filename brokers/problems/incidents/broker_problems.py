@@ -97,7 +97,7 @@ class ProblemLoader:
     def __init__(self, compared: Sequence[BrokerFacts], selection: ProblemSelection, now_ms: int) -> None:
         self._selection = selection
         self._now_ms = now_ms
-        self._silences = list(get_active_silences(now_ms))
+        self._silences = get_active_silences(now_ms)
         self._get_owners = cache(load_owners)
         self._shared = PartRun(0)
         self.duplicates: dict[int, Finding] = self._shared.call(

@@ -41,7 +41,8 @@ def merge_problems(
         if occurrence and not is_recurrence(problem, occurrence.started_ms):
             problem.stored = occurrence
             problem.acknowledged_scope = occurrence.acknowledged_scope
-        _set_severity_and_status(problem, index.find_silences_for_problem(fault) if index else ())
+        matching = index.find_silences_for_problem(fault, is_loss=problem.may_lose_messages) if index else ()
+        _set_severity_and_status(problem, matching)
     return list(problems.values())
 
 

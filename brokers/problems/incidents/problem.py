@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from django.db import models
 
+from brokers.alerts.causes import is_message_loss
 from brokers.alerts.models import AlertPhase, Rule, Silence
 from brokers.core.severity import RANKS, Severity
 from brokers.findings.faults import ProblemIdentity
@@ -129,6 +130,12 @@ class Problem:
         if finding is None or RANKS[finding.severity] > RANKS[Severity.WARNING] or self.is_recommendation:
             return None
         return None if self.is_unchecked or finding.code == Code.ADDED_TWICE else finding
+
+    @property
+    def may_lose_messages(self) -> bool:
+        # A problem's alerts share a fault, so one rule stands for all of them.
+        rule = self.alerts[0].rule if self.alerts else None
+        return bool(self.finding and self.finding.is_loss) or is_message_loss(self.fault, rule)
 
     @property
     def reported_since_ms(self) -> int | None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from brokers.alerts.models import Channel, Silence
-from brokers.alerts.silences import BrokerSilences, get_active_silences
+from brokers.alerts.silences import BrokerSilences, finish_silences, get_active_silences
 from brokers.core import clock
 from brokers.jobs.periodic.parts import run_part
 from brokers.problems.incidents.broker_problems import BrokerProblems, list_all_problems
@@ -41,7 +41,7 @@ def create_due_notifications(now: int | None = None, problems: Sequence[BrokerPr
         counts.append(notify_about_resolutions(now))
     # A broker that failed has yet to report what outlasted these silences.
     if None not in counts:
-        Silence.objects.filter(pk__in=[silence.pk for silence in ended]).update(done=True)
+        finish_silences(ended, now)
     return sum(filter(None, counts))
 
 
@@ -50,7 +50,7 @@ def _notify_about_problems(
 ) -> list[int | None]:
     """Return the number of notifications queued for each broker, or None for one that failed."""
     owners = load_owners()
-    silences = list(get_active_silences(now))
+    silences = get_active_silences(now)
 
     def notify_about_broker(listed: BrokerProblems) -> int:
         facts = listed.facts

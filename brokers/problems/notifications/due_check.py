@@ -15,6 +15,7 @@ from brokers.alerts.models import (
     Notification,
     Recipient,
     Silence,
+    match_silences_to_renew,
 )
 from brokers.core.clock import HOUR_MS
 from brokers.core.severity import Severity
@@ -67,4 +68,4 @@ def get_reminder_cutoff_ms(now: int) -> int:
 
 def get_ended_silences(now: int) -> QuerySet[Silence]:
     """Return the silences that have ended but have not been processed yet."""
-    return Silence.objects.filter(done=False, ends_ms__lte=now)
+    return Silence.objects.filter(Q(done=False, ends_ms__range=(0, now)) | match_silences_to_renew(now))

@@ -106,7 +106,7 @@ class Evidence:
     def is_silenced_by(self, silences: BrokerSilences) -> bool:
         return any(
             one.rule_id in {None, self.rule and self.rule.pk} and is_severity_covered_by_silence(one, self.severity)
-            for one in silences.find_silences_for_problem(self.problem.fault)
+            for one in silences.find_silences_for_problem(self.problem.fault, is_loss=self.problem.may_lose_messages)
         )
 
 

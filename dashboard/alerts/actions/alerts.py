@@ -9,6 +9,7 @@ from django.http import Http404
 
 from brokers.alerts import silences
 from brokers.alerts.models import OPEN, Alert, Rule, Silence
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.units.patterns import escape_glob, unescape_glob
 from brokers.rabbitmq.errors import BrokerError
@@ -61,7 +62,8 @@ class SilenceDocument:
     """
 
     reason: str
-    ends_ms: int
+    ends_ms: int | None = None
+    weekly: WeeklyHours | None = None
     starts_ms: int | None = None
     rule_id: int | None = None
     broker_id: int | None = None
@@ -92,7 +94,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
         raise silences.SilenceError(problems)
     intent = {
         "reason": document.reason,
-        "ends_ms": document.ends_ms,
+        **describe_period(document.ends_ms, document.weekly),
         "rule": rule.name if rule else "",
         **{name: value for name, value in document.selection.to_fields("object").items() if value or name == "object"},
     }
@@ -103,6 +105,7 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
         return silences.create_silence(
             reason=document.reason,
             ends_ms=document.ends_ms,
+            weekly=document.weekly,
             by_whom=actor.who,
             starts_ms=document.starts_ms,
             rule=rule,
@@ -110,6 +113,11 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
             vhost=escape_glob(document.vhost),
             selection=document.selection,
         )
+
+
+def describe_period(ends_ms: int | None, weekly: WeeklyHours | None) -> dict[str, object]:
+    """Return when a silence applies, for the audit log."""
+    return {"weekly": str(weekly)} if weekly else {"ends_ms": ends_ms}
 
 
 def _name_objects(selection: NameSelection) -> str:

@@ -9,8 +9,8 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.current_values import refresh_alert_values
-from brokers.alerts.models import OPEN, Alert, Silence
-from brokers.alerts.silences import SilenceError
+from brokers.alerts.models import OPEN, Alert
+from brokers.alerts.silences import SilenceError, list_unended_silences, select_unended_silences
 from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
@@ -75,11 +75,7 @@ def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement
 def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List active and scheduled silences, sorted by end time."""
     person = get_api_rights(request)
-    silences = [
-        silence
-        for silence in Silence.objects.filter(ends_ms__gt=clock.now_ms()).order_by("ends_ms", "id")
-        if can_view_silence(person, silence)
-    ]
+    silences = [silence for silence in list_unended_silences(clock.now_ms()) if can_view_silence(person, silence)]
     names = dict(Broker.objects.values_list("name", "pk"))
     return build_page(
         request, query, [serialize_silence(silence, names) for silence in silences[query.page_slice]], len(silences)
@@ -95,7 +91,8 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
     """
     document = acting.SilenceDocument(
         reason=body.reason,
-        ends_ms=timestamps.parse_timestamp_field("ends", body.ends) or 0,
+        ends_ms=timestamps.parse_timestamp_field("ends", body.ends),
+        weekly=body.weekly,
         starts_ms=timestamps.parse_timestamp_field("starts", body.starts),
         rule_id=body.rule_id,
         broker_id=body.broker_id,
@@ -115,7 +112,7 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
 )
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     """End a silence now."""
-    silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=clock.now_ms()).first()
+    silence = select_unended_silences(clock.now_ms()).filter(pk=silence_id).first()
     if silence is None or not can_view_silence(get_api_rights(request), silence):
         raise Http404("Silence not found, or you don't have access to it.")
     acting.end_silence(get_api_actor(request), silence)

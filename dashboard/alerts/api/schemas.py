@@ -11,7 +11,9 @@ from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
 from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
+from brokers.alerts.silences import get_weekly_hours
 from brokers.alerts.text import words
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.severity import Severity
 from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.series.metrics import Kind
@@ -107,6 +109,7 @@ class SilenceItem(Schema):
     created_by: str
     starts_at: Moment
     ends_at: Moment
+    weekly: WeeklyHours | None = Field(description="If set, `starts_at` and `ends_at` are the current or next period.")
     rule_id: int | None
     broker_id: int | None
     vhost: str | None
@@ -123,7 +126,8 @@ class NewSilence(StrictSchema):
     """A silence to create. With `work_queues_only`, or with `exclude` but no names, it covers only queues."""
 
     reason: Text = Field(min_length=1, max_length=2000)
-    ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
+    ends: SentTime = Field("", max_length=40, description=f"{FORMATS}. Required unless `weekly` is set.")
+    weekly: WeeklyHours | None = None
     starts: SentTime = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
     rule_id: Id | None = None
     broker_id: BrokerId | None = Field(None, description="Null for all brokers.")
@@ -264,6 +268,7 @@ def serialize_silence(silence: Silence, broker_ids: dict[str, int]) -> SilenceIt
         created_by=silence.created_by,
         starts_at=format_timestamp(silence.starts_ms) or "",
         ends_at=format_timestamp(silence.ends_ms) or "",
+        weekly=get_weekly_hours(silence),
         rule_id=silence.rule_id,
         broker_id=broker_ids.get(unescape_glob(silence.broker)),
         vhost=unescape_glob(silence.vhost) or None,

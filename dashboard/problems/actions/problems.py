@@ -9,6 +9,7 @@ from django.db import models, transaction
 
 from brokers.alerts import silences
 from brokers.alerts.models import Silence
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import RANKS
 from brokers.core.units.patterns import escape_glob
@@ -27,6 +28,7 @@ from brokers.registry.selection import NameSelection
 from brokers.registry.slots import BATCH
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
+from dashboard.alerts.actions.alerts import describe_period
 from dashboard.problems.queries.open_problems import clear_problem_count_cache, list_open_problems
 
 
@@ -102,22 +104,36 @@ def list_silence_scopes(problems: Sequence[Problem]) -> list[SilenceScope]:
 
 
 def silence_problems(
-    actor: Actor, problems: Sequence[Problem], scope: SilenceScope, ends_ms: int, reason: str
+    actor: Actor,
+    problems: Sequence[Problem],
+    scope: SilenceScope,
+    ends_ms: int | None,
+    reason: str,
+    *,
+    weekly: WeeklyHours | None = None,
 ) -> list[Silence]:
-    """Silence the given problems until `ends_ms`.
+    """Silence the given problems until `ends_ms`, or during `weekly` hours.
 
     A wider `scope` also silences all other problems of the same object (such as a queue), vhost or broker. Raises
     SilenceError and ActionRefusedError.
     """
     if scope not in (allowed := list_silence_scopes(problems)):
         raise silences.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
-    silences.validate_silence(reason=reason, ends_ms=ends_ms)
+    silences.validate_silence(reason=reason, ends_ms=ends_ms, weekly=weekly)
     parts = _split_into_similar(problems) if scope is SilenceScope.PROBLEM else [problems]
-    return [silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason)]
+    return [
+        silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason, weekly=weekly)
+    ]
 
 
 def _create_silences(
-    actor: Actor, problems: Sequence[Problem], scope: SilenceScope, ends_ms: int, reason: str
+    actor: Actor,
+    problems: Sequence[Problem],
+    scope: SilenceScope,
+    ends_ms: int | None,
+    reason: str,
+    *,
+    weekly: WeeklyHours | None = None,
 ) -> list[Silence]:
     first, allowed = problems[0], list_silence_scopes(problems)
     names_by_code: dict[str, list[str]] = {}
@@ -126,7 +142,7 @@ def _create_silences(
         if scope in {SilenceScope.PROBLEM, SilenceScope.OBJECT} and problem.fault.kind != "broker":
             names.append(problem.fault.name)
     pattern = escape_glob(first.fault.name) if SilenceScope.OBJECT in allowed else ""
-    intent = {"reason": reason, "ends_ms": ends_ms, "scope": scope.value}
+    intent = {"reason": reason, **describe_period(ends_ms, weekly), "scope": scope.value}
     with _audit_problem_action(actor, "alert.silence", problems, intent), transaction.atomic():
         if first.status is ProblemStatus.RESOLVED:
             raise ActionRefusedError("This problem is already resolved.")
@@ -134,6 +150,7 @@ def _create_silences(
             silences.create_silence(
                 reason=reason,
                 ends_ms=ends_ms,
+                weekly=weekly,
                 by_whom=actor.who,
                 broker=escape_glob(first.broker.name),
                 vhost=escape_glob(first.fault.vhost),

@@ -10,6 +10,7 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.alerts.silences import SilenceError
+from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.models import Source
@@ -116,7 +117,8 @@ class ProblemSilence(StrictSchema):
     """A silence to create for a problem."""
 
     reason: Text = Field(min_length=1, max_length=2000)
-    ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
+    ends: SentTime = Field("", max_length=40, description=f"{FORMATS}. Required unless `weekly` is set.")
+    weekly: WeeklyHours | None = None
     scope: acting.SilenceScope = Field(
         acting.SilenceScope.PROBLEM, description="Only the problem, or all problems of its object, vhost or broker."
     )
@@ -195,12 +197,12 @@ def silence_problem(
     request: HttpRequest, response: HttpResponse, broker_id: int, key: str, body: ProblemSilence
 ) -> Status[SilenceItem]:
     """Hide the problem and stop its notifications. Requires the operator role on its vhost or broker."""
-    problem, ends_ms = (
-        _get_problem_or_404(request, broker_id, key),
-        timestamps.parse_timestamp_field("ends", body.ends) or 0,
-    )
+    problem = _get_problem_or_404(request, broker_id, key)
+    ends_ms = timestamps.parse_timestamp_field("ends", body.ends)
     try:
-        [silence] = acting.silence_problems(get_api_actor(request), [problem], body.scope, ends_ms, body.reason)
+        [silence] = acting.silence_problems(
+            get_api_actor(request), [problem], body.scope, ends_ms, body.reason, weekly=body.weekly
+        )
     except SilenceError as error:
         raise ProblemError(422, errors=error.problems) from error
     response.headers["Location"] = f"{API_ROOT}/alerts/silences/{silence.pk}"

@@ -1,0 +1,105 @@
+"""What a real webhook receiver gets during and after weekly hours."""
+
+import datetime as dt
+
+import pytest
+
+from brokers.alerts.address_guard import parse_networks
+from brokers.alerts.delivery import send_due_notifications
+from brokers.alerts.models import Silence
+from brokers.alerts.silences import get_active_silences
+from brokers.problems.notifications.compose import create_due_notifications
+from dashboard.accounts.rights import Role
+from tests.alerts.receivers import http_receiver
+from tests.alerts.rows import make_rule, make_webhook
+from tests.problems.cluster import Cluster
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
+
+pytestmark = pytest.mark.gate
+
+NIGHT = {"days": ["sat"], "start_time": "22:00", "end_time": "06:00", "time_zone": "Europe/Berlin"}
+SILENCE = {"reason": "Backup", "weekly": NIGHT}
+
+
+class Site(Cluster):
+    def __init__(self, clock, receiver) -> None:
+        super().__init__(clock)
+        self.receiver = receiver
+        self.go_to("03-20 12:00")
+        self.channel = make_webhook(url=receiver.url, fallback=True, problems=True)
+        self.api = make_api_client(make_user("olga", Role.OPERATOR))
+
+    def go_to(self, utc: str) -> None:
+        self.clock.freeze(int(dt.datetime.fromisoformat(f"2027-{utc}Z").timestamp()) * 1000)
+
+    def receive(self, minutes: int) -> list[str]:
+        before = len(self.receiver.requests)
+        for _ in range(minutes):
+            self.poll(60)
+            send_due_notifications(self.channel.pk)
+        return [one.json["title"].partition(" (")[0] for one in self.receiver.requests[before:]]
+
+
+@pytest.fixture
+def site(db, clock, settings):
+    settings.WARREN_REMIND_HOURS = 0
+    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
+    with http_receiver() as receiver:
+        yield Site(clock, receiver)
+
+
+@pytest.mark.parametrize(
+    ("before_midnight", "before_end", "next_week"),
+    [("03-27 22:57", "03-28 03:57", "04-04 03:57"), ("10-30 21:57", "10-31 04:57", "11-07 04:57")],
+)
+def test_open_problem_notifies_when_the_hours_end_after_clocks_change(site, before_midnight, before_end, next_week):
+    assert site.api.status("/alerts/silences", "POST", SILENCE) == 201
+    site.faults["pay.a"] = "stopped"
+    site.go_to(before_midnight)
+    assert site.receive(6) == []
+    for time, title in ((before_end, "Warning: No consumers"), (next_week, "Still firing: No consumers")):
+        site.go_to(time)
+        assert site.receive(2) == []
+        assert site.receive(1) == [title]
+        assert site.receive(2) == []
+
+
+def test_loss_is_hidden_only_by_a_weekly_silence_of_that_problem(site):
+    site.go_to("03-20 22:00")
+    site.api.call("POST", "/alerts/silences", SILENCE)
+    make_rule("Drops", measure="losing_messages", above=0)
+    make_rule("Long", measure="ready", above=10)
+    site.faults = {"pay.a": "losing", "ship.a": "stopped"}
+    assert sorted(site.receive(5)) == ["Critical: Full and losing messages", "Warning: Drops"]
+    [loss] = site.problems.active
+    assert site.api.status(f"/brokers/{site.broker.pk}/problems/{loss.fault.key}/silence", "POST", SILENCE) == 201
+    assert not site.problems.active
+
+
+def test_old_clients_see_one_period_and_can_end_the_silence(site):
+    created = site.api.call("POST", "/alerts/silences", SILENCE).json()
+    assert (created["starts_at"][:16], created["ends_at"][:16]) == ("2027-03-20T21:00", "2027-03-21T05:00")
+    site.go_to("03-27 22:00")  # No worker has renewed it.
+    [listed] = site.api.get("/alerts/silences")["items"]
+    assert (listed["weekly"], listed["ends_at"][:16]) == (NIGHT, "2027-03-28T04:00")
+    assert site.api.status(f"/alerts/silences/{listed['id']}", "DELETE") == 204
+    create_due_notifications()
+    assert site.api.get("/alerts/silences")["items"] == []
+
+
+@pytest.mark.parametrize(("column", "repeats"), [("done", True), ("ends_ms", False)])
+def test_release_1_2_can_finish_a_period_or_end_the_silence(site, clock, column, repeats):
+    site.api.call("POST", "/alerts/silences", SILENCE)
+    Silence.objects.update(**{column: True if repeats else clock.now_ms})
+    site.go_to("03-27 22:00")
+    create_due_notifications()
+    assert bool(get_active_silences(clock.now_ms)) is repeats
+
+
+def test_invalid_hours_are_rejected(site):
+    always = {"days": ["mon", "tue", "wed", "thu", "fri", "sat", "sun"], "end_time": "22:00"}
+    wrong = ({"days": []}, {"days": ["x"]}, {"start_time": "24:00"}, {"time_zone": "Berlin"}, always)
+    for body in ({"weekly": None}, {"ends": "2027-04-01T00:00Z"}, *({"weekly": NIGHT | one} for one in wrong)):
+        assert site.api.status("/alerts/silences", "POST", SILENCE | body) == 422, body
+    assert not Silence.objects.exists()
