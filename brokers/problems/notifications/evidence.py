@@ -38,6 +38,10 @@ class Evidence:
     alert: AlertReport | None = None
     hold: str = ""
 
+    @classmethod
+    def from_alert(cls, problem: Problem, alert: AlertReport) -> Evidence:
+        return cls(problem, problem.fault.key, alert.rule.name, alert.severity, alert.began_ms, alert)
+
     @property
     def id(self) -> int | str:
         """The same value as `Recipient.evidence_id`."""
@@ -125,7 +129,7 @@ def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
     for alert in problem.alerts:
         # A pending alert matters only if it may turn out to be the cause of other alerts.
         if not alert.is_pending or get_topic(fault, None, alert.rule):
-            yield Evidence(problem, fault.key, alert.rule.name, alert.severity, alert.began_ms, alert)
+            yield Evidence.from_alert(problem, alert)
     if (detection := problem.detection) and not detection.is_follow_up:
         # An alert on a backlog may be weeks older than what Warren detected.
         since_ms = None if problem.alerts and fault.code == BACKLOG else problem.reported_since_ms

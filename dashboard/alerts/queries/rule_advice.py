@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from copy import copy
+
 from brokers.alerts.channels.services import list_channel_warnings
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess
+from dashboard.alerts.queries.recipients import Recipients
+from dashboard.alerts.queries.rule_recipients import RuleRecipients
 
 _LISTED = 5
 
@@ -32,15 +37,30 @@ def list_similar_rules(access: RuleAccess, draft: Rule) -> list[tuple[Rule, str]
     return list(similar.items())[:_LISTED]
 
 
-def has_fallback_channel() -> bool:
-    return Channel.objects.filter(enabled=True, fallback=True).exists()
+def describe_draft_recipients(
+    access: RuleAccess, draft: Rule, selectable: Collection[str], *, adds_channel: bool
+) -> Recipients:
+    """Return who would get a rule's problems once it is saved, together with the channel that its form is adding."""
+    # Routes are cached by model instance, which requires an ID.
+    unsaved = [Channel(pk=0, name="the new channel")] if adds_channel else []
+    rule = copy(draft)
+    rule.pk = 0
+    rule.notify = [name for name in draft.notify if name in selectable] + [channel.name for channel in unsaved]
+    rule.escalate_to = [name for name in draft.escalate_to if name in selectable]
+    return RuleRecipients(access, unsaved).describe_rule(rule)
 
 
-def list_delivery_warnings(rights: Rights, rule: Rule) -> list[str]:
-    """Return a warning for each of a rule's channels that can't send, or one if the rule notifies nobody."""
-    if not (rule.notify or rule.notify_owners or has_fallback_channel()):
-        return ["It has no channel, so nobody is notified. Its alerts still appear under Problems."]
+def list_delivery_warnings(access: RuleAccess, rule: Rule) -> list[str]:
+    """Return a warning for each of a rule's channels that can't send, and one if any of its problems go to nobody."""
+    recipients = RuleRecipients(access).describe_rule(rule)
+    warnings = []
+    if recipients.unrouted:
+        extent = f" for {recipients.unrouted}" if recipients.channels else ""
+        warnings.append(f"It has no channel{extent}, so nobody is notified.")
     failing = Channel.objects.filter(name__in=[*rule.notify, *rule.escalate_to], enabled=True).exclude(last_error="")
-    if rights.has_role(Role.VIEWER):
-        return [warning for channel in failing for warning in list_channel_warnings(channel)]
-    return [f"The channel “{channel.name}” can’t send. Ask an administrator of all brokers." for channel in failing]
+    for channel in failing:
+        if access.rights.has_role(Role.VIEWER):
+            warnings += list_channel_warnings(channel)
+        else:
+            warnings.append(f"The channel “{channel.name}” can’t send. Ask an administrator of all brokers.")
+    return warnings

@@ -5,12 +5,13 @@ from __future__ import annotations
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from django.db.models import Count, Q
+from django.urls import reverse
 
 from brokers.alerts.document import rule_to_document
-from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
+from brokers.alerts.models import OPEN, Alert, AlertPhase, Rule, Watch
 from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
 from brokers.core.clock import WEEK_MS
@@ -19,9 +20,9 @@ from brokers.core.text import formats
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
-from brokers.teams.ownership import load_owners
-from brokers.teams.routing import choose_notification_channels
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
+from dashboard.alerts.queries.recipients import Recipients
+from dashboard.alerts.queries.rule_recipients import RuleRecipients
 
 # Some metrics are read every ten minutes. A rule without a value for longer than this has no data.
 _UNKNOWN_MS = 1_500_000
@@ -48,8 +49,8 @@ class RuleRow:
     fired: int
     word: str
     icon: str
-    # False if the rule is enabled but no channel receives its alerts.
-    is_heard: bool
+    # None if the rule is disabled.
+    recipients: Recipients | None
     warnings: list[str]
 
     @property
@@ -58,7 +59,9 @@ class RuleRow:
         return _TONES.get(self.icon, self.icon)
 
 
-def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = None, vhost: str = "") -> list[RuleRow]:
+def build_rule_rows(
+    reader: RuleRecipients, rules: Iterable[Rule], now_ms: int, broker_id: int | None = None, vhost: str = ""
+) -> list[RuleRow]:
     """Return a row for each rule, firing rules first. Only the alerts of the given broker and vhost count."""
     alerts = Alert.objects.filter(broker_id=broker_id) if broker_id else Alert.objects.all()
     if vhost:
@@ -73,15 +76,13 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = 
     for by_rule in Watch.objects.filter(broker__paused=False).values_list("known_ms", flat=True):
         for rule_id, at_ms in by_rule.items():
             known_ms[int(rule_id)] = max(known_ms[int(rule_id)], at_ms)
-    rows, channels = [], list(Channel.objects.filter(enabled=True))
-    owners, check = [None, *load_owners().teams.values()], PatternCheck()
+    rows = []
+    check = PatternCheck()
     for rule in rules:
         knows = max(known_ms[rule.pk], rule.changed_ms) > now_ms - _UNKNOWN_MS
         word, icon = _get_state_label_and_icon(rule, counts.get(rule.pk, Counter()), knows=knows)
-        routes = (
-            choose_notification_channels(rule, owner, channels) for owner in (owners if rule.notify_owners else [None])
-        )
-        is_heard = not rule.enabled or any(route.channels for route in routes)
+        fix_url = reverse("pages:alert_rule", args=[rule.pk]) if reader.access.may_edit(rule) else ""
+        recipients = replace(reader.describe_rule(rule), fix_url=fix_url) if rule.enabled else None
         rows.append(
             RuleRow(
                 rule,
@@ -90,7 +91,7 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = 
                 fired.get(rule.pk, 0),
                 word,
                 icon,
-                is_heard,
+                recipients,
                 list_rule_warnings(rule_to_document(rule), check) if rule.enabled else [],
             )
         )

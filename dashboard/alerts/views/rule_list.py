@@ -19,6 +19,7 @@ from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404, 
 from dashboard.alerts.actions import rules as acting
 from dashboard.alerts.queries.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
 from dashboard.alerts.queries.rule_preview import preview_rule_templates, suggest_rule_templates
+from dashboard.alerts.queries.rule_recipients import RuleRecipients
 from dashboard.common.scope import parse_scope_from_url
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.responses import sanitize_local_path
@@ -33,8 +34,10 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     vhost = replace_nul_characters(parse_scope_from_url(request).vhost)
     rules = list_rules_in_scope(access, broker, vhost)
     offers = suggest_rule_templates() if sees_all else []
+    reader = RuleRecipients(access)
     context = {
-        "rules": build_rule_rows(rules, now_ms, broker_id, vhost),
+        "built_in": reader.list_built_in_rules(broker, vhost),
+        "rules": build_rule_rows(reader, rules, now_ms, broker_id, vhost),
         "editable": {rule.pk for rule in rules if access.may_edit(rule)},
         "offers": [offer for offer in offers if not offer.duplicates_health_check],
         "duplicates": [offer for offer in offers if offer.duplicates_health_check],

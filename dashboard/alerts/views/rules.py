@@ -43,7 +43,7 @@ from dashboard.alerts.actions.channels import send_test_notification
 from dashboard.alerts.forms.channel import InlineChannelForm
 from dashboard.alerts.forms.rule import RuleForm
 from dashboard.alerts.forms.rule_values import clear_dependent_fields
-from dashboard.alerts.queries.rule_advice import has_fallback_channel, list_delivery_warnings, list_similar_rules
+from dashboard.alerts.queries.rule_advice import describe_draft_recipients, list_delivery_warnings, list_similar_rules
 from dashboard.alerts.queries.rule_backtest import SPANS, compute_backtest_summary
 from dashboard.alerts.queries.rule_chart import RuleChart
 from dashboard.alerts.queries.rule_preview import preview_rule
@@ -155,7 +155,7 @@ class _Editor:
         except ActionRefusedError as error:
             return self.render(str(error), status=422)
         repeat_failed_checks([name for name in (*rule.notify, *rule.escalate_to) if name != self.added_channel])
-        warnings += list_delivery_warnings(self.form.access.rights, rule)
+        warnings += list_delivery_warnings(self.form.access, rule)
         if warnings:
             messages.warning(request, " ".join([f"Saved “{rule.name}”.", *warnings]))
         elif self.brief:
@@ -192,11 +192,10 @@ class _Editor:
             "list_url": EditorScope.from_request(self.request, access).list_url,
             "problem": problem or " ".join(map(str, form.non_field_errors())),
             "channels": list_selectable_channels(access.rights, self.stored),
-            "has_fallback": has_fallback_channel(),
             "channel_kinds": KINDS.values(),
             "new_channel": self.new_channel,
             "may_change": access.may_edit(self.stored) if self.stored else may_create,
-            **_build_preview_context(form),
+            **_build_preview_context(form, adds_channel=self.new_channel is not None),
         }
         template = "alerts/rule_dialog.html" if self.brief else "alerts/rule.html"
         return render(self.request, template, context, status=status)
@@ -231,14 +230,22 @@ def rule_preview_fragment(request: HttpRequest) -> HttpResponse:
     """Render a preview of the rule being edited: which objects it matches, and whether it would fire now."""
     form = _read_edited_form(request, request.GET)
     context = {"form": form, "swaps": True, "brief": "brief" in request.GET}
-    return render(request, "alerts/rule_now.html", context | _build_preview_context(form))
+    preview = _build_preview_context(form, adds_channel=request.GET.get("channel-kind") in KINDS)
+    return render(request, "alerts/rule_now.html", context | preview)
 
 
-def _build_preview_context(form: RuleForm) -> dict[str, object]:
+def _build_preview_context(form: RuleForm, *, adds_channel: bool) -> dict[str, object]:
     rule = form.rule
     if rule is None or form.document is None:
         return {"now": None}
+    rights = form.access.rights
+    selectable = {channel.name for channel in list_selectable_channels(rights, form.stored)}
+    advice = "Add a channel" if rights.is_global_admin else "Ask an administrator for a channel"
+    if selectable:
+        advice = "Select an enabled channel for this severity" if rule.notify else "Select a channel"
     return {
+        "recipients": describe_draft_recipients(form.access, rule, selectable, adds_channel=adds_channel),
+        "advice": advice,
         "warnings": form.list_warnings(),
         "similar": list_similar_rules(form.access, rule) if form.is_new else [],
         "now": preview_rule(rule, form.access.brokers.values(), clock.now_ms()),

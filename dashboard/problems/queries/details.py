@@ -100,7 +100,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
         chart=build_problem_chart(problem, own_alerts, window, changes, now_ms) if has_chart else None,
         before=None if row.since_before else _rank_changes(list_related_changes(rights, problem, start_ms)),
         since=tuple(event for event in changes if event.at_ms > start_ms)[:_MOST_SINCE],
-        notifications=describe_notifications(row.problems, [alert.pk for alert in alerts], now_ms),
+        notifications=describe_notifications(rights, row.problems, [alert.pk for alert in alerts], now_ms),
         advice="" if row.ended_ms else get_advice(advised),
         rules=_summarize_alert_rules(rights, alerts),
         next_steps=list_next_steps(rights, row),

@@ -19,6 +19,8 @@ from brokers.problems.incidents.problem import Problem, ProblemStatus
 from brokers.problems.notifications.audience import Audience
 from brokers.problems.notifications.evidence import iter_evidence
 from brokers.teams.ownership import load_owners
+from dashboard.accounts.rights import Rights, Role
+from dashboard.alerts.queries.recipients import RecipientReader
 
 _REASONS: dict[str, str] = {
     Hold.SILENCED: "the problem was silenced",
@@ -30,7 +32,9 @@ _REASONS: dict[str, str] = {
 }
 
 
-def describe_notifications(problems: Sequence[Problem], alert_ids: Sequence[int], now_ms: int) -> tuple[str, ...]:
+def describe_notifications(
+    rights: Rights, problems: Sequence[Problem], alert_ids: Sequence[int], now_ms: int
+) -> tuple[str, ...]:
     """Return sentences about the notifications of a problem or an incident. A recommendation has none."""
     problem = problems[0]
     rows = _load_recipients(problems, alert_ids)
@@ -38,6 +42,9 @@ def describe_notifications(problems: Sequence[Problem], alert_ids: Sequence[int]
         rows = _select_one_per_channel(rows)
     if not rows:
         return () if problem.is_recommendation else (_explain_missing_recipients(problem, now_ms),)
+    if not rights.has_role(Role.VIEWER):
+        hidden = RecipientReader(rights).hidden_channels
+        rows = [row for row in rows if row.channel.name not in hidden]
     notified = {row.channel_id for row in rows if row.sent_ms is not None}
     channels: dict[tuple[str, str], list[str]] = defaultdict(list)
     for row in rows:

@@ -25,6 +25,7 @@ from dashboard.problems.queries.filters import (
     split_by_queue_incident,
 )
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems, list_resolved_problems
+from dashboard.problems.queries.recipients import add_recipients, add_system_recipients
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.rows import build_live_problem_values, build_problem_rows
 from dashboard.problems.queries.summary import (
@@ -122,10 +123,13 @@ def build_problem_list_page(
         split_by_queue_incident(listed) if is_unfolded else group_similar_problems(listed), PER_PAGE
     ).get_page(number)
     rows = build_problem_rows(rights, problems.facts, list(page), now_ms, {"vhost": vhost} | filters.params)
+    rows = add_recipients(rights, rows, page, now_ms)
     group = next((group for row, group in zip(rows, page, strict=True) if row.is_list and row.key == expanded), ())
-    members = build_problem_rows(rights, problems.facts, split_by_queue_incident(group)[:EXPANDED_MEMBERS], now_ms)
+    shown = split_by_queue_incident(group)[:EXPANDED_MEMBERS]
+    members = add_recipients(rights, build_problem_rows(rights, problems.facts, shown, now_ms), shown, now_ms)
     inactive = () if filters.status else filter_by_owner(filters.filter_problems(tab.inactive), filters.owner, my_teams)
     system = () if recommendations else filter_system_problems(rights, problems.system, filters)
+    system = add_system_recipients(rights, system, now_ms)
     system_by_owner = {"": system, NO_OWNER: system}
     owners = []
     for owner, label in _list_owner_choices(filters.owner, listed, has_teams=bool(my_teams)):

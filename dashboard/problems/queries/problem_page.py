@@ -16,6 +16,7 @@ from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.problems.queries.filters import compute_group_id
 from dashboard.problems.queries.impact import describe_impact
 from dashboard.problems.queries.open_problems import list_open_problems
+from dashboard.problems.queries.recipients import add_recipients
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.rows import build_live_problem_values, build_problem_rows
 
@@ -59,7 +60,7 @@ def build_problem_page(rights: Rights, problem: Problem, now_ms: int) -> Problem
     """Return a problem's page. The caller must check that the user can see the problem."""
     [facts] = list_broker_states(rights, now_ms, [problem.broker.pk])
     members = list_symptoms(rights, problem, now_ms)
-    [row] = build_problem_rows(rights, [facts], [members], now_ms)
+    [row] = add_recipients(rights, build_problem_rows(rights, [facts], [members], now_ms), [members], now_ms)
     has_ended = problem.status is ProblemStatus.RESOLVED and not row.ended_ms
     return ProblemPage(
         row=row,

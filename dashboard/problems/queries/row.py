@@ -12,6 +12,7 @@ from brokers.findings.events import ACKNOWLEDGED_BY
 from brokers.problems.incidents.acknowledgments import Acknowledgment
 from brokers.problems.incidents.problem import Problem, ProblemStatus
 from brokers.teams.models import Team
+from dashboard.alerts.queries.recipients import Recipients
 from dashboard.problems.queries.failures import Failure
 from dashboard.problems.queries.groups import ProblemGroup
 
@@ -51,6 +52,7 @@ class ProblemRow:
     # For the incident of a failing queue, the row of each of its problems.
     members: tuple[ProblemRow, ...] = ()
     failures: tuple[Failure, ...] = ()
+    recipients: Recipients | None = None
 
     @property
     def problems(self) -> list[Problem]:
@@ -182,4 +184,4 @@ class ProblemRow:
         start = self.since_ms, self.since_before
         text = self.title, self.command, self.runbook, self.exception, self.ending
         members = tuple((member.key, member.title) for member in self.members)
-        return self.key, text, state, place, start, self.is_recovering, self.is_broker_down, members
+        return self.key, text, state, place, start, self.is_recovering, self.is_broker_down, members, self.recipients

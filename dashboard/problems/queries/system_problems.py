@@ -11,6 +11,7 @@ from brokers.core.severity import Severity
 from brokers.findings.models import SystemProblem
 from brokers.problems.incidents.problem import ProblemStatus
 from dashboard.accounts.rights import Rights, Role
+from dashboard.alerts.queries.recipients import Recipients
 from dashboard.problems.queries.filters import Filters
 
 _MOST_RESOLVED = 25
@@ -35,6 +36,7 @@ class SystemProblemRow:
     may_operate: bool
     # The fault is gone, and the problem resolves unless it returns soon.
     is_resolving: bool
+    recipients: Recipients | None = None
 
     @property
     def status(self) -> ProblemStatus:

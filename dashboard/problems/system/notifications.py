@@ -27,10 +27,15 @@ def get_notifications(problem: SystemProblem) -> QuerySet[Notification]:
     return rows.order_by("created_ms", "pk")
 
 
-def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
+def list_working_channels(now_ms: int) -> tuple[list[Channel], list[Channel]]:
+    """Return the general channels that work, and all channels that work."""
     working = [channel for channel in list_enabled_channels() if not is_channel_failing(channel, now_ms)]
-    general = list_general_channels(working)
-    channels = _choose_channels(problem, general, working)
+    return list_general_channels(working), working
+
+
+def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
+    general, working = list_working_channels(now_ms)
+    channels = choose_system_channels(problem.kind, problem.severity, general, working)
     history = list(get_notifications(problem))
     latest = {row.channel_id: row for row in history}
     due = [channel for channel in channels if _is_due(problem, channel, latest.get(channel.pk), now_ms)]
@@ -71,9 +76,11 @@ def was_reported_before_upgrade(problem: SystemProblem, now_ms: int) -> bool:
     return channel is not None and not has_lost_alerts(channel.pk, channel.failure_told_ms or 0, now_ms)
 
 
-def _choose_channels(problem: SystemProblem, general: list[Channel], working: list[Channel]) -> Sequence[Channel]:
+def choose_system_channels(
+    kind: str, severity: str, general: list[Channel], working: list[Channel]
+) -> Sequence[Channel]:
     # These problems can cost a critical alert, so any channel is better than none.
-    if problem.severity == Severity.CRITICAL or problem.kind == SystemProblem.Kind.CHANNEL:
+    if severity == Severity.CRITICAL or kind == SystemProblem.Kind.CHANNEL:
         return general or working
     return [channel for channel in general if channel.least != Severity.CRITICAL]
 

@@ -52,14 +52,13 @@ class VisibleTeams:
     @cached_property
     def teams(self) -> list[Team]:
         """The visible teams, sorted by name."""
-        return [
-            team
-            for team in load_owners().teams.values()
-            if self.rights.has_role(Role.VIEWER)
-            or team.pk in self.user_team_ids
-            or self.queue_counts[team.name]
-            or self.list_visible_queue_patterns(team)
-        ]
+        teams = load_owners().teams.values()
+        return [team for team in teams if self.is_within_grants(team) or team.pk in self.user_team_ids]
+
+    def is_within_grants(self, team: Team) -> bool:
+        if self.rights.has_role(Role.VIEWER):
+            return True
+        return bool(self.queue_counts[team.name] or self.list_visible_queue_patterns(team))
 
     @cached_property
     def _alert_rule_access(self) -> RuleAccess:

@@ -144,12 +144,12 @@ def test_rules_that_duplicate_a_health_check_are_available_but_not_preselected(s
 def test_rule_without_a_channel_shows_a_warning(shop, admin):
     make_rule("Waits long")
     make_webhook("team")
-    assert "No channel" in get_page_text(admin.get("/alerts/rules"))
+    assert "Waits long Goes to nobody Fix" in get_page_text(admin.get("/alerts/rules"))
     form = admin.get("/alerts/rules/new")
-    assert "Without a channel, nobody is notified" in get_page_text(form)
+    assert "Goes to nobody Select a channel" in get_page_text(form)
     assert "Add a channel" in form.text
     make_webhook("on-call", fallback=True)
-    assert "No channel" not in get_page_text(admin.get("/alerts/rules"))
+    assert "Waits long Goes to on-call" in get_page_text(admin.get("/alerts/rules"))
 
 
 def test_channels_are_added_and_tested(shop, admin, refusing_url):

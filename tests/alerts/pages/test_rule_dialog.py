@@ -79,7 +79,7 @@ def test_operator_of_one_vhost_saves_a_rule_but_adds_no_channel(shop, refusing_u
     Rule.objects.create(name="Hidden", kind="queue", measure="ready", above=1, changed_ms=1)
     client = signed_in(make_user("olga", (Role.OPERATOR, shop, "v")))
     dialog = open_dialog(client, shop)
-    assert "An administrator of all brokers can add channels." in dialog.text
+    assert "Goes to nobody Ask an administrator for a channel" in dialog.text
     assert "Hidden" not in dialog.text
     assert dialog.press("Save", **{"channel-kind": "webhook", "channel-s-url": refusing_url}).status == 403
     assert client.get("/alerts/rules/channel?channel-kind=webhook").status_code == 403
