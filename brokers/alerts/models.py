@@ -269,6 +269,8 @@ class Channel(models.Model):
     fallback = models.BooleanField(default=False)
     # Also receives the problems that Warren detects without a rule.
     problems = models.BooleanField(default=False, db_default=False)
+    # Never stands in for a missing fallback channel. Set by the forms; channels from the API and from 1.2 do stand in.
+    explicit_routing = models.BooleanField(default=False, db_default=False)
     # Notifications about failure groups include the masked exception.
     message_text = models.BooleanField(default=False, db_default=False)
     # The minimum severity to send.
