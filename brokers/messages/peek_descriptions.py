@@ -87,16 +87,18 @@ _GUARDS: Final = {
 }
 
 
-def is_peek_harmless(plan: PeekPlan) -> bool:
+def is_peek_harmless(plan: PeekPlan, *, allow_policy: bool = False) -> bool:
     """Return whether a peek is free of side effects that the user should be warned about.
 
     A warning is needed if the peek sets a policy, reorders or archives messages, or brings messages closer to their
-    delivery limit.
+    delivery limit. With `allow_policy`, the user has already accepted a temporary policy that raises the limit.
     """
     if plan.method is not PeekMethod.RETURN:
         return plan.method is PeekMethod.OFFSET
     uses_redelivery = plan.changes.delivery_count and plan.returns_left is not None
-    has_risk = plan.guard in _GUARDS or Note.UNTESTED_VERSION in plan.notes or Note.AT_LIMIT_ARCHIVED in plan.notes
+    is_guard_accepted = allow_policy and plan.guard is CrashProtection.RAISED_LIMIT
+    warns_of_guard = plan.guard in _GUARDS and not is_guard_accepted
+    has_risk = warns_of_guard or Note.UNTESTED_VERSION in plan.notes or Note.AT_LIMIT_ARCHIVED in plan.notes
     return plan.changes.order and not uses_redelivery and not has_risk
 
 

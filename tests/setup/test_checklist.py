@@ -105,8 +105,10 @@ def test_dead_letter_queues_need_a_rule_that_works(admin):
     queues = [snapshot_queue("/", "pay"), snapshot_queue("/", "pay.dlq", detail=QueueDetail(named_like_dlq=True))]
     append_snapshot(broker, {Kind.QUEUE: queues})
     AutoScanRule.objects.create(broker=broker, vhost="other")
-    assert "Follow queues…" in Page.open(admin, SETUP).links
-    AutoScanRule.objects.create(broker=broker)
+    page = Page.open(admin, SETUP)
+    assert "stores encrypted copies" in page.text
+    page.press("Follow queues")
+    assert AutoScanRule.objects.filter(vhost="*", queue="*", mode="scan", raise_delivery_counts=False).exists()
     assert is_done("dead-letters")
     AutoScanQueue.objects.create(broker=broker, vhost="/", queue="pay.dlq", attempted_ms=1, reason="Too long.")
     assert "can’t follow 1 of 1 queue" in Page.open(admin, SETUP).text

@@ -22,7 +22,7 @@ def receiver():
 @pytest.fixture
 def start(make_dashboard, production_broker, receiver):
     """Return a function that starts Warren with only a monitoring user."""
-    production_broker.api("PUT", "queues/%2F/orders.dlq", {"durable": True})
+    production_broker.api("PUT", "queues/%2F/orders.dlq", {"durable": True, "arguments": {"x-delivery-limit": -1}})
     broker = {name: value for name, value in production_broker.warren_settings.items() if "acting" not in name}
     started = []
 
@@ -102,7 +102,7 @@ def test_checklist_is_completed_with_its_own_buttons(start, page, production_bro
         ("broker-users", "", "Test users"),
         ("channel", "", "Send test"),
         ("public-url", "Confirm URL…", "Confirm"),
-        ("dead-letters", "Follow queues…", "Enable scans"),
+        ("dead-letters", "", "Follow queues"),
     ):
         if link:
             page.get_by_role("link", name=link).click()

@@ -109,6 +109,8 @@ class ScanGroup(models.Model):
     growth = models.PositiveIntegerField(default=0)
     first_failure_s = models.BigIntegerField(null=True)
     last_failure_s = models.BigIntegerField(null=True)
+    # When a scan of the queue last found a new message in this group. It dates messages that have no failure time.
+    found_ms = models.BigIntegerField(null=True)
     # Failure counts in equal intervals of the scan's time range.
     trend = models.JSONField(default=list)
     # An encrypted `brokers.messages.scans.index.GroupSummary`.

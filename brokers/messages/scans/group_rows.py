@@ -72,8 +72,14 @@ def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], 
     """Replace a scan's groups. `growth` counts the new messages by group key."""
     by_key = {index.group_keys[scanned.number]: scanned for scanned in groups}
     link_failure_groups(scan, by_key)
+    previous = {one.group_id: one for one in scan.groups.only("scan", "group", "count", "found_ms")}
     for key, scanned in by_key.items():
         scanned.growth = growth.get(key, 0)
+        before = previous.get(scanned.group_id)
+        if before is None or scanned.growth or scanned.count > before.count:
+            scanned.found_ms = scan.scanned_ms
+        else:
+            scanned.found_ms = before.found_ms or scan.previous_ms
     scan.groups.all().delete()
     ScanGroup.objects.bulk_create(groups, 100)
 

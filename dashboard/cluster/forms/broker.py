@@ -24,10 +24,11 @@ from dashboard.cluster.actions.broker_form import (
 )
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import KEPT, Checkbox, Name, Number, Secret, Text, WholeNumber
+from dashboard.messages.queries.auto_scans import FOLLOW_TERMS
 
 # Sections that are collapsed until one of their fields is set.
 _SECTIONS: Final = {
-    "messages": ("acting_username", "acting_password", "amqp_urls"),
+    "messages": ("acting_username", "acting_password", "amqp_urls", "taps_disabled"),
     "tls": ("verify_tls", "ca_pem", "client_cert_pem", "client_key_pem", "amqp_external"),
     "provider": ("oauth_parameters", "oauth_ca_pem"),
     "polling": tuple(name for name in (*COLUMNS, *SECRETS) if name.startswith(("cadence_", "budget_", "prometheus_"))),
@@ -74,14 +75,13 @@ class BrokerForm(Form):
     name = Name("Display name", mono=False, attrs={"maxlength": 80})
     production = Checkbox(
         "Production",
-        "Warren shows a “Production” label next to this broker's name. To start a load test, you must type the "
-        "broker's name.",
+        "Labels the broker, and guards against accidental load tests.",
     )
+    follow_dead_letters = Checkbox("Follow dead-letter queues", FOLLOW_TERMS)
     taps_disabled = Checkbox("Disable live taps", "Nobody can watch this broker's messages live. Running taps stop.")
     management_url = _ManagementUrlField(
         "Management URL",
-        "Enter the URL or host of any node, or of a load balancer. Without a scheme, Warren uses https, except for "
-        "localhost and ports 15672 and 80.",
+        "Any node, or a load balancer.",
         example="http://rabbit.example:15672",
         mono=True,
         attrs={"maxlength": 500},
@@ -194,6 +194,7 @@ class BrokerForm(Form):
         self.stored, self.broker_id = stored, broker_id
         if stored is None:
             self.fields["name"].help_text = "Leave blank to use the host and port."
+            self.initial["follow_dead_letters"] = True
         for name in SECRETS:
             if stored and getattr(stored, name):
                 self.fields[name].widget.attrs["placeholder"] = KEPT

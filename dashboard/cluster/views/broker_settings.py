@@ -17,6 +17,7 @@ from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.core import clock
+from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.registry import services
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
@@ -32,6 +33,7 @@ from dashboard.common.confirmations.allowance import MoreThanConfirmedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.core.responses import redirect_with_full_page_load
+from dashboard.messages.actions.auto_scans import save_rule
 
 _any_method = require_http_methods(["GET", "POST"])
 _secret = sensitive_post_parameters(*SECRETS)
@@ -74,6 +76,8 @@ def add_broker(request: HttpRequest) -> HttpResponse:
     except services.InvalidBrokerError as error:
         form.add_errors(error.errors)
         return _render_broker_form(request, form)
+    if form.cleaned_data["follow_dead_letters"]:
+        save_rule(get_request_actor(request), AutoScanRule(broker=broker))
     if answer.silence:
         messages.warning(request, f"{broker.name} was added, but is not responding yet. {answer.silence}")
     else:

@@ -14,6 +14,12 @@ from brokers.messages.auto_scans.status import AutoScanStatus, describe_covered_
 from brokers.messages.scans.store import get_usable_scans
 from brokers.registry.models import Broker
 
+# What a rule without options does. `auto_scans.read` checks both conditions before every read.
+FOLLOW_TERMS = (
+    "Messages stay in RabbitMQ. Warren groups them by cause, and stores encrypted copies until 24 hours after its last "
+    "peek. Queues that need a policy, or whose delivery counts would rise, wait for your confirmation."
+)
+
 
 class CoveredQueue(NamedTuple):
     broker: Broker

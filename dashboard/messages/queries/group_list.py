@@ -63,6 +63,11 @@ class DeadLetterGroupRow:
         return datetime_from_ms(self.scanned.last_failure_s * 1000) if self.scanned.last_failure_s else None
 
     @property
+    def found_at(self) -> dt.datetime | None:
+        """When Warren found the newest message, which must have failed before then."""
+        return datetime_from_ms(self.scanned.found_ms) or self.scanned_at
+
+    @property
     def trend(self) -> SparklinePaths | None:
         return render_sparkline(self.scanned.trend) if self.scanned.trend else None
 

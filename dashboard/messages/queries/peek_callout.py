@@ -33,6 +33,7 @@ class PeekNotice:
     - `stream`: whether the queue is a stream, so that reading can start at any offset or time.
     - `unasked`: whether the request to the broker failed.
     - `harmless`: whether a peek can start without a warning.
+    - `harmless_with_policy`: the same, if the user has accepted a temporary policy.
     """
 
     tone: str
@@ -49,6 +50,7 @@ class PeekNotice:
     held: int = 0
     consumers: int = 0
     harmless: bool = False
+    harmless_with_policy: bool = False
     readable: int = 0
     shortfall: str = ""
 
@@ -123,6 +125,7 @@ def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missin
         counts=_build_message_count_choices(facts),
         stream=plan.method is PeekMethod.OFFSET,
         harmless=is_peek_harmless(plan),
+        harmless_with_policy=is_peek_harmless(plan, allow_policy=True),
         readable=plan.messages if facts.ready is None else min(plan.messages, facts.ready),
     )
 

@@ -49,7 +49,8 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
         "messages": sum(row.scanned.count for row in rows),
         "has_archived": any(row.scan.pk in archived for row in rows),
         "page": Paginator(sort_rows(subsets[show][1], sort), _PAGE_SIZE).get_page(page),
-        "chips": [(name, label, len(found)) for name, (label, found) in subsets.items()],
+        # A zero would claim more than an old scan knows.
+        "chips": [(name, label, len(found)) for name, (label, found) in subsets.items() if found or name in {"", show}],
         "show": show,
         "sort": sort,
         "sorts": _SORTS,

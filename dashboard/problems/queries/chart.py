@@ -17,6 +17,7 @@ from brokers.alerts.text.rule_descriptions import has_boolean_metric
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.core.text import formats
 from brokers.findings.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST
+from brokers.findings.health.problem import Code
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.collected import COLLECTED, SUBSTITUTES
@@ -47,7 +48,7 @@ _METRICS = {
     "file_descriptors": "fd_used",
     "processes": "processes_used",
 }
-_TITLES = {"ready": "Ready messages", "unacked": "Unacked messages"}
+_TITLES = {"total": "Messages", "ready": "Ready messages", "unacked": "Unacked messages"}
 _SHORT_MINUTES = (10, 30)
 
 
@@ -134,6 +135,9 @@ def _choose_metric_and_threshold(problem: Problem, alerts: Sequence[Alert]) -> R
     if rule and kind != rule.kind:
         return None
     metric = get_metric_name_to_display(rule.measure) if rule else _METRICS.get(problem.fault.code, "")
+    if rule is None and problem.failed_health_check is Code.DEAD_LETTERS_GROW:
+        # A peek holds the messages unacked, which would look like a dip in the ready ones.
+        metric = "total"
     if not metric and problem.fault.code.startswith(f"{kind}."):
         metric = problem.fault.code.split(".")[1]
     if kind not in list(Kind) or get_metric_definition(Kind(kind), metric) is None:

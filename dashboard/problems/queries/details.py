@@ -20,7 +20,8 @@ from dashboard.accounts.rights import Permission, Rights
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.problems.queries.chart import build_problem_chart, compute_chart_window
-from dashboard.problems.queries.next_steps import list_next_steps
+from dashboard.problems.queries.failures import Failure
+from dashboard.problems.queries.next_steps import PeekOffer, build_peek_offer, build_replay_url, list_next_steps
 from dashboard.problems.queries.notified import describe_notifications
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.timeline.queries import (
@@ -69,6 +70,9 @@ class ProblemDetails:
     next_steps: tuple[tuple[str, str], ...]
     queues: tuple[tuple[str, str], ...]
     may_peek: bool
+    # The top failure groups, each with the URL that replays it, if any.
+    exceptions: tuple[tuple[Failure, str], ...]
+    peek: PeekOffer | None
 
     @property
     def other_changes(self) -> list[Event]:
@@ -110,6 +114,8 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
             if problem.fault.kind != "queue" and rights.can_see_vhost(problem.broker.pk, vhost)
         ),
         may_peek=rights.has_permission(Permission.PEEK, problem.broker.pk, problem.fault.vhost),
+        exceptions=tuple((one, build_replay_url(rights, row, [one])) for one in row.failures[:3]),
+        peek=build_peek_offer(rights, row, now_ms),
     )
 
 

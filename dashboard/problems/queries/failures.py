@@ -70,6 +70,7 @@ class FailureReader:
         rows = rows.order_by("-count", "pk")
         start_ms = since_ms - _LEAD_MS
         recent = Q(last_failure_s__gte=start_ms // 1000) | Q(growth__gt=0, scan__scanned_ms__gte=start_ms)
+        recent |= Q(last_failure_s=None, found_ms__gte=start_ms)
         new = rows.filter(group__in=new_ids)
         found = list(new.filter(recent))
         if includes_known:

@@ -11,6 +11,8 @@ class Button:
     label: str
     url: str
     kind: Literal["link", "dialog", "post"] = "link"
+    # The names and values to post.
+    fields: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

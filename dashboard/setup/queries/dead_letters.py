@@ -10,6 +10,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.selection import is_dead_letter_detail
+from dashboard.messages.queries.auto_scans import FOLLOW_TERMS
 from dashboard.setup.queries.check import Button, Check
 
 
@@ -25,18 +26,20 @@ def _check_broker(broker: Broker) -> Check:
         return Check("Waiting for the first poll.", subject=broker.name, buttons=(status,))
     queues = {(one.vhost, one.name) for one in snapshot.table(Kind.QUEUE).objects if is_dead_letter_detail(one.detail)}
     rules = broker.auto_scan_rules.all()
-    query = {"broker": str(broker.pk), "vhost": "*", "include": "*", "next": reverse("pages:setup")}
-    follow = Button("Follow queues…", reverse("pages:auto_scans_add", query=query), "dialog")
-    if not queues:
+    url = reverse("pages:auto_scans_add", query={"next": reverse("pages:setup")})
+    follow = Button("Follow queues", url, "post", (("broker", str(broker.pk)),))
+    if not queues and rules:
         return Check("None found.", is_done=True, subject=broker.name)
     total = format_quantity(len(queues), "queue")
     followed = {queue for queue in queues if any(rule.matches(*queue) for rule in rules)}
     if not followed:
-        text = f"{total} found. Follow dead-letter queues to keep failure groups and search current."
-        return Check(text, subject=broker.name, buttons=(follow,))
+        text = f"{total} found. Follow dead-letter queues? {FOLLOW_TERMS}"
+        return Check(text, is_done=not queues, subject=broker.name, buttons=(follow,))
     review = Button("Review", reverse("pages:message_settings", fragment="scans"))
     if blocked := followed & _list_blocked_queues(broker):
-        return Check(f"Warren can’t follow {len(blocked):,} of {total}.", subject=broker.name, buttons=(review,))
+        confirm = [Button("Confirm…", f"{url}&broker={broker.pk}&include=*", "dialog")] if followed == queues else []
+        text = f"Warren can’t follow {len(blocked):,} of {total} yet."
+        return Check(text, subject=broker.name, buttons=(*confirm, review))
     # Leaving out some queues is the administrator's choice.
     return Check(f"Following {len(followed):,} of {total}.", is_done=True, subject=broker.name, buttons=(review,))
 

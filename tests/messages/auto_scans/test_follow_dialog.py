@@ -45,7 +45,7 @@ def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
         assert text in dialog.text
     assert "If you lose its disk, you lose what was collected since the last backup." in dialog.text
     assert not list_policies(site)
-    assert f"Collecting {QUEUE}." in dialog.press("Start collecting").text
+    assert f"Collecting {QUEUE}." in dialog.press("Start collecting", collect_policy="on").text
     assert Job.objects.get().kind == "collect"
     collect_now(site.broker)
     assert site.count(QUEUE) == (0, 0)
@@ -70,7 +70,7 @@ def test_scans_are_called_enabled_only_if_they_run(broker, site, admin):
     assert "can’t scan capped.dlq" in page.text
     assert "Enabled" not in page.text
     options = {"raise_delivery_counts": "on"} if broker.release < (4, 3) else {}
-    assert "Enabled automatic scans" in open_dialog(site, admin).press("Enable scans", **options).text
+    assert "Enabled automatic scans" in open_dialog(site, admin).press("Enable scans", scan_policy="on", **options).text
     site.poll()
     site.run_due_scans()
     assert (site.count_scanned(QUEUE), site.count_scanned("capped.dlq")) == (3, None)
@@ -84,13 +84,13 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
     site.declare("later.dlq", 2)
     site.declare("expiring.dlq", 1, **{"x-expires": 600_000})
     site.poll()
-    dialog.press("Start collecting", mode="collect")
+    dialog.press("Start collecting", collect_policy="on", mode="collect")
     collect_now(site.broker)
     site.run_due_scans()
     assert (site.count(QUEUE)[0], site.count("later.dlq")[0]) == (0, 2)
     page = Page.open(client_of(admin), "/settings/messages")
     assert "1 queue waiting for confirmation" in page.text
-    open_dialog(site, admin, "later.dlq").press("Start collecting")
+    open_dialog(site, admin, "later.dlq").press("Start collecting", collect_policy="on")
     collect_now(site.broker)
     assert site.count("later.dlq")[0] == 0
 
@@ -103,7 +103,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
     api, settings = make_api_client(admin), "/settings/messages"
     form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
-    dialog.press("Start collecting", mode="collect")
+    dialog.press("Start collecting", collect_policy="on", mode="collect")
     [rule] = api.get(RULES)["items"]
     assert (rule["queue"], rule["include"], rule["exclude"]) == ("", ["a*", "a,b.dlq", "orders*"], ["audit.*"])
     same = {"broker_id": site.broker.pk, "vhost": site.vhost, "include": rule["include"][::-1], "exclude": "audit.*"}
@@ -162,7 +162,7 @@ def test_without_the_policymaker_tag_the_dialog_shows_the_command(broker, site, 
             assert "rabbitmqctl set_policy" in dialog.text
             assert "Start collecting" not in dialog.text
         else:
-            dialog.press("Start collecting")
+            dialog.press("Start collecting", collect_policy="on")
             collect_now(site.broker)
             assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
     finally:

@@ -150,9 +150,11 @@ def test_a_shovel_whose_target_is_down_keeps_its_messages(broker, site, refusing
     admin = make_user("maya", Role.ADMINISTRATOR)
     dialog = open_dialog(site, admin, QUEUE)
     assert "The shovel to-central is configured to read the queue." in dialog.text
-    assert "To collect anyway" in dialog.press("Start collecting").text
+    assert "To collect anyway" in dialog.press("Start collecting", collect_policy="on").text
     assert offer(site, 1) == 51
-    dialog.press("Start collecting", accepted_queues=dialog.fields("Start collecting")["collect_queues"])
+    dialog.press(
+        "Start collecting", collect_policy="on", accepted_queues=dialog.fields("Start collecting")["collect_queues"]
+    )
     assert offer(site, 1) == 0
     assert "Accepted another reader" in AuditEntry.objects.filter(action="collecting.start").latest("pk").detail
     add_shovel(site, "another", refusing_url)

@@ -87,6 +87,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         page.keyboard.type(f"order_id:{orders[-3]}\n")
         expect(page.get_by_text(f"{total:,} messages were not searched")).to_be_visible()
         page.get_by_role("link", name="Collect in Warren…").click()
+        dialog.get_by_role("checkbox", name="Remove the delivery limit").check()
         dialog.get_by_role("button", name="Start collecting").click()
         expect(page.get_by_text("This page updates by itself")).to_be_visible()
         hit = page.locator(".result", has_text=orders[-3])

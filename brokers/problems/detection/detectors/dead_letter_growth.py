@@ -32,7 +32,7 @@ _GROWING = Finding(
     kind="queue",
     severity=Severity.WARNING,
     title="Dead-letter queue growing",
-    advice="Open the failure groups to see why the messages failed. Replay them after the fix.",
+    advice="Fix the cause, then replay the messages.",
     unit="dead letters per minute",
     may_be_intended=True,
 )
