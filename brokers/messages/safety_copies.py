@@ -79,7 +79,7 @@ def describe_new_copies(count: int) -> str:
     """Return what archiving reports about redelivered messages, or an empty string if there were none."""
     if not count:
         return ""
-    return f"Moved {format_message_count(count)} that Warren seems to have handled before to the safety copies."
+    return f"Set aside {format_message_count(count)} that Warren seems to have handled before. See the Archive page."
 
 
 def _iter_batches(copies: QuerySet[ArchivedMessage]) -> Iterator[QuerySet[ArchivedMessage]]:

@@ -88,7 +88,7 @@ class _DatabaseMove:
         try:
             require_archive_space()
         except ArchiveFullError as error:
-            raise ReplayError(f"The archive is full. The remaining undo copies are kept. {error.remedy}") from error
+            raise ReplayError(f"The archive is full. The remaining originals are kept. {error.remedy}") from error
         job = self._running.job
         spec = self._spec
         notes = [ArchiveNote(f"Put back from job {spec.undo_of}.", doubt) for doubt in doubts]

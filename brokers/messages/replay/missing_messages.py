@@ -42,7 +42,7 @@ class MissingMessages:
         if self.assumed_redeliveries:
             places.append("the messages in doubt")
         if state.has_copied_redeliveries:
-            places.append("the safety copies")
+            places.append("the archived copies")
         if places:
             detail = f"Up to {detail}, or {are} among {' or '.join(places)}"
         return " ".join(["", f"{detail}.", *self._reasons])

@@ -10,7 +10,7 @@ from brokers.core.text.formats import format_count
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.dry_run_report import RiskCode
-from brokers.messages.replay.result_warnings import describe_risks, format_safety_copies, list_warnings
+from brokers.messages.replay.result_warnings import describe_risks, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import Watch, load_watch
@@ -90,7 +90,7 @@ def _describe_with_warnings(job: Job, spec: Spec) -> ReplayResult:
     summary = describe_replay_result(counts).rstrip(".")
     if counts.get("possible_loss"):
         return ReplayResult(Outcome.INCOMPLETE, f"{summary}, possible message loss", "", result.warnings)
-    headline = f"{summary}, {format_safety_copies(counts['safety_copies'])} kept"
+    headline = f"{summary}, {format_count(counts['safety_copies'])} without proof of delivery"
     return replace(result, outcome=Outcome.INCOMPLETE, headline=headline)
 
 
@@ -163,7 +163,7 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
     if missing > 0:
         # A safety copy of a redelivered message may really be an identical message that was never sent.
         may_be_copies = load_state(job.progress).has_copied_redeliveries
-        where = "not found or among the safety copies" if may_be_copies else "not found"
+        where = "not found or among the archived copies" if may_be_copies else "not found"
         return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} {where}", sent.strip())
     if not done:
         return ReplayResult(Outcome.EMPTY, summary if counts.get("sent_before") else "No messages found")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from brokers.core.units.plurals import format_message_count
 from brokers.messages.amqp10_use import LOST_FIELDS
 from brokers.messages.replay.dry_run_report import RiskCode
 
@@ -39,14 +40,10 @@ def list_warnings(counts: Mapping[str, int]) -> list[str]:
         warnings.append(_POSSIBLE_LOSS)
     if copies := counts.get("safety_copies"):
         warnings.append(
-            f"Warren kept {format_safety_copies(copies)} in the archive, because it has no "
-            "proof of delivery. Replay a copy if the application never processed its message. Otherwise, delete it."
+            f"Warren kept {format_message_count(copies)} in the archive, because it has no "
+            "proof of delivery. Replay a message if the application never processed it. Otherwise, delete it."
         )
     return warnings
-
-
-def format_safety_copies(count: int) -> str:
-    return "1 safety copy" if count == 1 else f"{count:,} safety copies"
 
 
 def build_script_counts(counts: Mapping[str, int]) -> dict[str, int]:

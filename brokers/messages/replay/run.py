@@ -223,7 +223,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     messages = "message was" if missing == 1 else "messages were"
     detail = f"{missing:,} selected {messages} no longer in the {spec.source_name}"
     if load_state(running.progress).has_copied_redeliveries:
-        return f"{detail}, or may be among the safety copies."
+        return f"{detail}, or may be among the archived copies."
     if spec.from_archive:
         return f"{detail}, or {'was' if missing == 1 else 'were'} handled by another job."
     return f"{detail}."

@@ -189,8 +189,6 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def source_name(self) -> str:
-        if self.undo_of is not None:
-            return "undo copies"
         return "archive" if self.from_archive else "queue"
 
     @property

@@ -60,7 +60,7 @@ def _describe_risks(source: TapSource) -> Iterator[str]:
     yield (
         "Stop the tap before a deploy. If anyone deletes a binding or its queue, messages that only that binding "
         f"matched go to the tap for about {source.check_interval_s:.1f} s, instead of being returned or sent to an "
-        "alternate exchange. Warren keeps them as safety copies, up to a limit. They are lost without notice if the "
+        "alternate exchange. Warren keeps them in the archive, up to a limit. They are lost without notice if the "
         "binding is back within that time, or if Warren is killed or hangs."
     )
     yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."

@@ -15,9 +15,9 @@ _MIN_FREE_BYTES: Final = 64 << 10
 class UndoOffer(Enum):
     """Each value is the text that users see."""
 
-    AVAILABLE = f"Warren keeps an undo copy of each removed message for {KEPT_DAYS} days."
-    LOW_SPACE = "The undo copies may not all fit. If their space runs out, the job pauses until you decide."
-    FULL = "You cannot undo this. There is no space for the undo copies."
+    AVAILABLE = f"Originals are kept for {KEPT_DAYS} days."
+    LOW_SPACE = "The originals may not all fit in the archive. If space runs out, the job pauses until you decide."
+    FULL = "You cannot undo this. There is no space to keep the originals."
     DISABLED = "You cannot undo this. Undo is disabled."
     SKIPPED = "You cannot undo this."
 

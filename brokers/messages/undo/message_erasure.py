@@ -164,7 +164,7 @@ class MessageCopies:
     def _find_undo_copies(self, job: Job) -> list[tuple[int, int]]:
         slots = [slot for slot, message in iter_undo_copies(job.pk) if hash_message(message) in self._digests]
         if not slots and count_damaged_copies(job.pk):
-            raise ReplayError(f"Some undo copies of job {job.pk} are damaged. Delete those under Problems first.")
+            raise ReplayError(f"Some originals of job {job.pk} are damaged. Delete those under Problems first.")
         return slots
 
 

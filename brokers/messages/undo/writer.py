@@ -44,7 +44,7 @@ class UndoWriter:
         count = bisect_right(totals, self._free_bytes - reserved)
         if not count and not in_flight:
             raise UndoUnavailableError(
-                "Paused because there is no space for more undo copies. Free up space, or resume without undo."
+                "Paused because there is no space to keep more originals. Free up space, or resume without undo."
             )
         return count
 

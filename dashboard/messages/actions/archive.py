@@ -44,7 +44,7 @@ class ArchiveSelection:
         return rows if self.ids is None else archiving.filter_by_ids(rows, self.ids)
 
     def describe_deletion(self, count: int) -> str:
-        return f"Deleted {format_message_count(count)} from the {'safety copies' if self.is_copies else 'archive'}."
+        return f"Deleted {format_message_count(count)} from the archive."
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +140,7 @@ def open_safety_copies(actor: Actor, broker: Broker, vhost: str, queue: str) -> 
 
 
 def describe_moved_copies(count: int) -> str:
-    return f"Moved {format_message_count(count)} from the safety copies to the archive."
+    return f"Allowed replaying {format_message_count(count)}. Nothing was sent."
 
 
 def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
@@ -155,7 +155,7 @@ def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     undo = ArchiveSegment.objects.filter(key__broker=broker).exclude(job_id=None)
     for vhost, queue, count in undo.values_list("key__vhost", "key__queue").annotate(Sum("count")):
         loss = losses.get((vhost, queue), Loss(broker.name, vhost, queue, 0, kind="archive"))
-        detail = f"{loss.detail} Undo copies: {count:,}.".strip()
+        detail = f"{loss.detail} Kept for undo: {count:,}.".strip()
         losses[vhost, queue] = replace(loss, messages=(loss.messages or 0) + count, detail=detail)
     return tuple(losses[key] for key in sorted(losses))
 
@@ -166,7 +166,7 @@ def _build_preview(broker: Broker, selection: ArchiveSelection, count: int, undo
         DestructiveAction.DELETE_ARCHIVED,
         (broker,),
         [selection.vhost, selection.queue, selection.ids, selection.is_copies, undo.keeps_copies],
-        "Delete safety copies" if selection.is_copies else "Delete archived messages",
+        "Delete archived messages",
         (_build_preview_item_for_archive(broker, selection.vhost, selection.queue, count, copies),),
         typed=selection.queue,
         notes=selection.notes,
@@ -177,5 +177,5 @@ def _build_preview(broker: Broker, selection: ArchiveSelection, count: int, undo
 def _build_preview_item_for_archive(broker: Broker, vhost: str, queue: str, count: int, copies: int) -> Loss:
     detail = "These messages exist only in Warren's archive."
     if copies:
-        detail = f"Safety copies: {copies:,}. Warren can't confirm that these messages were processed."
+        detail = f"Warren can't confirm that {copies:,} of these messages were processed."
     return Loss(broker.name, vhost, queue, count, detail=detail, kind="archive")

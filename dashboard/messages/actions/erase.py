@@ -31,8 +31,8 @@ def preview_erasure(actor: Actor, job: Job) -> Preview:
         job_ids = list_jobs_to_erase(job)
     counts = count_copies(job_ids)
     rows = (
-        ("Undo copies", counts.undo_copies, "Including those of follow-up jobs." if len(job_ids) > 1 else ""),
-        ("Safety copies", counts.safety_copies, "Warren can't confirm that these messages were processed."),
+        ("Kept for undo", counts.undo_copies, "Including those of follow-up jobs." if len(job_ids) > 1 else ""),
+        ("No proof of delivery", counts.safety_copies, "Warren can't confirm that these messages were processed."),
         ("Edited messages", counts.edits, "Kept so that you can send them again."),
     )
     return Preview(
@@ -72,7 +72,7 @@ def erase_job_copies(actor: Actor, job: Job, consent: Consent) -> int:
 
 
 def describe_erasure(count: int) -> str:
-    return f"Erased {count:,} {'copy' if count == 1 else 'copies'}, and cleared the removed messages from scans."
+    return f"Erased {count:,} {'copy' if count == 1 else 'copies'}, and cleared the removed messages from stored peeks."
 
 
 def _describe_other_jobs(job: Job, job_ids: list[int]) -> Iterator[str]:

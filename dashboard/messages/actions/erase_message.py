@@ -23,7 +23,7 @@ from dashboard.messages.queries.visible_scans import ScanScope, load_visible_sca
 
 _NOTES = (
     "These are the copies of one message, from each of its attempts in this vhost. Its text in scans is erased too.",
-    "Queues and backups are not affected. Replay ledgers keep the message ID and routing key.",
+    "Queues and backups are not affected. Each replay’s message list keeps the message ID and routing key.",
 )
 
 
@@ -91,6 +91,6 @@ def _count_copies(copies: MessageCopies) -> Iterator[tuple[str, int]]:
     for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
         yield f"{Place(place).label} from {queue}", count
     for job, slots in sorted(copies.undo_copies.items(), key=lambda item: item[0].pk):
-        yield f"Undo copy of job {job.pk}", len(slots)
+        yield f"Kept to undo job {job.pk}", len(slots)
     for job_id in copies.edits.values_list("job", flat=True):
         yield f"Edited message of job {job_id}", 1

@@ -92,7 +92,7 @@ def require_undo_copies(job: Job) -> tuple[Broker, int]:
     count = summarize_undo_copies(job.pk).count
     if job.broker is None or not count:
         raise ActionRefusedError(
-            f"Job {job.pk} has no undo copies. They may have been used or erased, or have expired."
+            f"Job {job.pk} has no originals in the archive. They may have been used or erased, or have expired."
         )
     return job.broker, count
 

@@ -199,7 +199,7 @@ class TapSession:
             releases.poll()
             self.copies.keep(tap.custody)
             if self.copies.counts.not_kept or self.copies.counts.kept >= MAX_KEPT:
-                raise TapError("The tap stopped, because Warren can’t keep more safety copies for it.")
+                raise TapError("The tap stopped, because Warren can’t archive more messages for it.")
             now = clock.monotonic()
             if not self.has_access():
                 raise TapError("The permission to watch these messages was revoked, or the session ended.")

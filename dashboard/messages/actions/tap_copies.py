@@ -14,7 +14,6 @@ from brokers.core.units.plurals import format_message_count
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.durable_commits import durable_commits
-from brokers.messages.replay.result_warnings import format_safety_copies
 from brokers.messages.safety_copies import ONLY_TAPPED, store_safety_copies
 from brokers.messages.tap.custody import Custody, Stranded
 from brokers.registry.models import Broker
@@ -41,7 +40,7 @@ class CopyCounts:
             return ""
         parts = ["A binding disappeared or couldn’t be checked, so messages may have reached only the tap."]
         if self.kept:
-            parts.append(f"Warren kept {format_safety_copies(self.kept)}. Copies may be duplicates.")
+            parts.append(f"Warren kept {format_message_count(self.kept)} in the archive. Some may be duplicates.")
         if self.not_kept:
             parts.append(f"{format_message_count(self.not_kept)} couldn’t be kept, and may be lost.")
         if self.has_uncounted:

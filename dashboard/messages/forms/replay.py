@@ -92,7 +92,7 @@ class ReplayForm(Form):
     stop_after = _build_count_field("Failure limit", "Stop after this many failed deliveries.")
     pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
     limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULT_BACKLOG} replayed messages waiting")
-    skip_undo = Checkbox("Don’t keep undo copies")
+    skip_undo = Checkbox("Don’t keep the originals for undo")
     undo_of = _build_count_field("Job", "")
     often = Checkbox("Include messages already replayed 3 times")
 

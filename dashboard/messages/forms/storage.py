@@ -35,14 +35,14 @@ class StorageForm(Form):
     )
     retention_days = WholeNumber(
         "Retention",
-        "Older archived messages are deleted. Leave blank to keep them. A collected queue's TTL also applies.",
+        "Older archived messages are deleted. Leave blank to keep them. A followed queue's TTL also applies.",
         unit="days",
         min_value=1,
         max_value=MAX_RETENTION_DAYS,
     )
     is_undo_enabled = Checkbox(
-        "Keep undo copies",
+        "Keep originals for undo",
         "Keeps replayed and deleted messages for 7 days, including their bodies. "
-        "If you disable this, existing copies stay until they expire.",
+        "If you disable this, existing originals stay until they expire.",
     )
-    undo_limit_bytes = _SizeLimit("Undo size limit", "If the copies won't fit, you are warned before the job starts.")
+    undo_limit_bytes = _SizeLimit("Undo size limit", "If the originals won't fit, you are warned before a job starts.")

@@ -6,6 +6,7 @@ from dataclasses import replace
 from http import HTTPStatus
 
 from django.contrib import messages
+from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
@@ -17,7 +18,6 @@ from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
 from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.space import load_settings
 from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.content.reading import load_content_reader
@@ -43,31 +43,32 @@ from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scan_selections import build_reference
-from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.archive_rows import ArchiveListing
 from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.replays.undo import build_undo_notice
-from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.amqp10 import require_amqp10_consent
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
 
+_PAGE_SIZE = 50
+
 
 @require_safe
 def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
-    """List the queues that have archived messages, or one queue's archived messages if the URL names a queue."""
+    """List all the messages that Warren stores, or one queue's archived messages if the URL names a queue."""
     rights = get_request_rights(request)
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     if broker is not None and "name" in request.GET:
         return _show_archived_messages(request, broker)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
-    queues = list_queues_with_archived_messages(rights, broker_id, vhost)
+    listing = ArchiveListing(rights, broker_id, vhost)
     context = {
         "broker": broker,
-        "queues": queues,
-        "retention_days": load_settings().retention_days,
-        "total": sum(queue.count for queue in queues),
-        "copy_sets": list_copy_sets(rights, broker_id, vhost),
+        "page": Paginator([*listing.waiting, *listing.copies], _PAGE_SIZE).get_page(request.GET.get("page")),
+        "waiting_count": sum(row.count for row in listing.waiting),
+        "queue_count": len(listing.waiting),
     }
     return render(request, "messages/archive.html", context)
 

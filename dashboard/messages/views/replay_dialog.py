@@ -272,7 +272,7 @@ class _ReplayDialog:
             return self.source.found.facts
         facts = [("Archived from" if self.is_archive else "Queue", self.queue)]
         if self.undo_of:
-            facts = [("Removed from", self.queue), ("Messages", f"The undo copies of job {self.undo_of}")]
+            facts = [("Removed from", self.queue), ("Messages", f"The originals of job {self.undo_of}")]
         groups = self.form.selection.groups
         if self.may_peek and len(groups) <= _LISTED_GROUPS:
             titles = [find_group_title(self._broker.pk, self.vhost, self.queue, key) for key in groups]

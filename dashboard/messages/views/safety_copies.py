@@ -1,4 +1,4 @@
-"""The page of a queue's safety copies, and the dialogs that move or delete them."""
+"""The messages of an Archive row that has safety copies, and the dialogs that move or delete them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from django.core.paginator import Paginator
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
@@ -21,7 +21,6 @@ from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.core.ids import parse_id
 from dashboard.messages.actions import archive
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.safety_copies import iter_copy_views
 from dashboard.messages.queries.selected import read_param
 from dashboard.messages.views.archive import confirm_and_delete
@@ -44,7 +43,6 @@ def safety_copies_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     context = {
         "broker": broker,
         "queue": {"vhost": vhost, "name": queue},
-        "archive_url": get_archive_url(broker.pk, vhost, queue),
         "replay_id": parse_id(request.GET.get("replay", "")),
         "page": page,
         "found": {"read": len(ids)},
@@ -67,11 +65,11 @@ def act_on_safety_copies(request: HttpRequest, broker_id: int, permission: Permi
     rows = _filter_by_replay(request, get_queue_copies(broker, vhost, queue))
     ids = tuple(rows.filter(pk__lte=parse_id(request.GET.get("last", ""))).values_list("pk", flat=True))
     selection = archive.ArchiveSelection(vhost, queue, ids, is_copies=True)
-    back_url = get_archive_url(broker.pk, vhost, queue)
+    back_url = reverse("pages:broker_archive", args=[broker.pk])
     is_delete = permission is Permission.PURGE
     if not ids:
-        verb = "Delete" if is_delete else "Move"
-        return render_action_error(request, verb, "These safety copies were already moved or deleted.", back_url)
+        verb = "Delete" if is_delete else "Allow replay"
+        return render_action_error(request, verb, "These messages were already allowed or deleted.", back_url)
     if is_delete:
         return confirm_and_delete(request, broker, selection, back_url)
     if request.method == "POST":
@@ -88,7 +86,7 @@ def _filter_by_replay(request: HttpRequest, copies: QuerySet[ArchivedMessage]) -
     return copies.filter(job=parse_id(request.GET["replay"]) or None)
 
 
-_PATH = "brokers/<id:broker_id>/archive/safety-copies"
+_PATH = "brokers/<id:broker_id>/archive/copies"
 urlpatterns: list[URLPattern] = [
     path(_PATH, safety_copies_page, name="safety_copies"),
     path(f"{_PATH}/move", act_on_safety_copies, {"permission": Permission.REPLAY}, name="safety_copies_move"),

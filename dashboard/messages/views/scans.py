@@ -29,6 +29,7 @@ from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
+from brokers.messages.safety_copies import get_queue_copies
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
@@ -52,7 +53,6 @@ from dashboard.messages.queries.collected import count_collected, means_collecte
 from dashboard.messages.queries.group_list import build_group_rows
 from dashboard.messages.queries.group_page import split_field_into_label_and_source
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
-from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.scan_messages import get_allowed_actions, load_messages_for_display
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_progress, get_scan_status
 from dashboard.messages.queries.selected import (
@@ -145,7 +145,7 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
     context = build_scan_context(broker, vhost, name, status) | {
         "queue_url": build_queue_url(broker.pk, vhost, name),
         "unscanned": max(0, rows.count() - status.remaining_count),
-        "copy_sets": list_copy_sets(get_request_rights(request), broker.pk, vhost, name),
+        "copy_count": get_queue_copies(broker, vhost, name).count(),
         "restored": count_restored_messages(rows),
         "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
         "polled_depth": None,

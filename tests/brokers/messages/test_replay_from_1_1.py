@@ -62,5 +62,5 @@ def test_job_resumes_from_old_progress_and_ledger(any_broker, vhost):
     assert not job.counts.get("missing")
     assert (shop.bodies("work"), shop.bodies("dead")) == ([b"2", b"3"], [b"0", b"later"])
     assert get_safety_copies().count() == 1
-    assert "Warren kept 1 safety copy" in job.detail
+    assert "Warren kept 1 message in the archive" in job.detail
     shop.close()

@@ -115,7 +115,7 @@ def test_job_pauses_before_it_removes_a_message_that_it_cannot_keep(here, vhost,
     update_settings(undo_limit_bytes=30_000)
     job = replay(here, vhost, keeps_undo=True)
     assert (job.state, job.counts["in_doubt"]) == ("paused", 0)
-    assert "no space for more undo copies" in job.detail
+    assert "no space to keep more originals" in job.detail
     assert 10 < shop.count("work") == len(list_copies(job)) == 30 - shop.count("dead")
     assert measure_undo_space().used_bytes <= 30_000
     update_settings(undo_limit_bytes=1 << 20)

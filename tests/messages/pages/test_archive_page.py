@@ -36,9 +36,9 @@ def archive_and_sign_in(here: Broker, vhost: str) -> Client:
 def test_archive_lists_queues_and_searches_messages(here: Broker, vhost: str, shop: Shop) -> None:
     client = archive_and_sign_in(here, vhost)
     for scope in ("/archive", f"/brokers/{here.pk}/archive?vhost={vhost}"):
-        assert "9 messages from 1 queue." in read_html(client.get(scope))
+        assert "9 messages from 1 queue are waiting for a replay." in read_html(client.get(scope))
     assert client.get(f"/brokers/{here.pk}/inbox?vhost=v")["Location"] == f"/brokers/{here.pk}/archive?vhost=v"
-    assert "No archived messages" in read_html(client.get("/archive?vhost=other"))
+    assert "The archive is empty" in read_html(client.get("/archive?vhost=other"))
     page = read_html(client.get(build_url(here, vhost, text="CardRefused"), follow=True))
     assert "Replay 3…" in page
     assert "ProviderTimeout" not in page

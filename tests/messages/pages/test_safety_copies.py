@@ -49,13 +49,13 @@ def test_copies_are_replayed_only_after_they_are_moved(here: Broker, vhost: str,
     assert (shop.count("work"), list_archives()) == (0, [])
     keep_copies(here, vhost, job)
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    for url in ("/archive", build_url(here, vhost)):
-        assert f"{safety_copies.REDELIVERED} Replay {job.pk}" in Page.open(client, url).text
+    assert f"{safety_copies.REDELIVERED} View job {job.pk}" in Page.open(client, "/archive").text
+    assert "Not included: 4 archived messages" in Page.open(client, build_url(here, vhost)).text
 
     page = Page.open(client, f"/brokers/{here.pk}/archive/safety-copies?vhost={vhost}&name=dead&replay={job.pk}")
     assert "1 value masked" in page.text
     assert "hunter2" not in page.text
-    assert "2 messages archived" in page.follow("Move to archive…").press("Move to archive").text
+    assert "2 messages from 1 queue are waiting" in page.follow("Allow replay…").press("Allow replay").text
     assert "Replay 2…" in Page.open(client, build_url(here, vhost, text="order")).text
     replay_archive(here, vhost)
     assert shop.bodies("work") == BODIES
@@ -65,11 +65,11 @@ def test_copies_are_replayed_only_after_they_are_moved(here: Broker, vhost: str,
 
 def test_only_confirmed_copies_are_deleted(here: Broker, vhost: str) -> None:
     keep_copies(here, vhost)
-    page = Page.open(client_of(make_user("a", Role.ADMINISTRATOR)), "/archive").follow("2 copies")
+    page = Page.open(client_of(make_user("a", Role.ADMINISTRATOR)), "/archive").follow("dead")
     keep_copies(here, vhost)
-    assert page.follow("Delete…").press("Delete safety copies", typed="other").status == 422
+    assert page.follow("Delete…").press("Delete archived messages", typed="other").status == 422
     assert [loss.messages for loss in count_archived_messages_per_queue(here)] == [4]
-    page.follow("Delete…").press("Delete safety copies", typed="dead")
+    page.follow("Delete…").press("Delete archived messages", typed="dead")
     assert list(ArchivedMessage.objects.values_list("place", flat=True)) == [Place.COPY] * 2
 
 

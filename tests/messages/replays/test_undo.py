@@ -55,14 +55,14 @@ def discard(api, broker, **more):
 def test_deletion_is_put_back_once(watched_broker, vhost, shop, admin):
     shop.dead_letter(BODIES)
     dialog = open_replay_dialog(admin, watched_broker, vhost, "delete")
-    assert "keeps an undo copy of each removed message for 7 days" in dialog.text
+    assert "Originals are kept for 7 days" in dialog.text
     dialog.submit(do="start", typed="dead")
     confirmation = open_job(admin, run_job()).follow("Put back…")
     assert shop.count("dead") == 0
-    assert "Messages are put back from the undo copies" in confirmation.press("Put back").text
+    assert "Messages are put back from the archived originals" in confirmation.press("Put back").text
     assert "is using the same source" in confirmation.press("Put back").text
     assert "3 put back" in open_job(admin, run_job()).text
-    assert "has no undo copies" in confirmation.press("Put back").text
+    assert "has no originals" in confirmation.press("Put back").text
     replay(watched_broker, vhost)
     assert [(method.routing_key, body) for method, _, body in shop.take("work")] == [
         ("order.created", body) for body in BODIES
@@ -81,7 +81,7 @@ def test_replay_again_sends_once_and_erase_covers_the_follow_up(watched_broker, 
     mine.submit(do="start")
     assert "is using these messages" in open_job(admin, first).follow("Erase now…").text
     second = run_job()
-    assert "has no undo copies" in theirs.submit(do="start").text
+    assert "has no originals" in theirs.submit(do="start").text
     assert shop.bodies("work") == BODIES * 2
     assert "keeps 3 original messages" in open_job(admin, second).text
 
@@ -103,7 +103,7 @@ def test_promise_of_undo_is_not_broken_silently(watched_broker, vhost, shop, adm
     dialog = open_replay_dialog(admin, watched_broker, vhost)
     update_settings(undo_limit_bytes=1)
     dialog = dialog.submit(do="start")
-    assert "no space for the undo copies. Message storage settings" in dialog.text
+    assert "no space to keep the originals. Message storage settings" in dialog.text
     assert not Job.objects.exists()
 
     update_settings(undo_limit_bytes=1 << 20)
@@ -113,7 +113,7 @@ def test_promise_of_undo_is_not_broken_silently(watched_broker, vhost, shop, adm
     assert "an administrator disabled undo" in paused.text
     assert shop.count("work") == 0
     paused.press("Resume", skip_undo="on")
-    assert "has no undo copies" in open_job(admin, run_job()).text
+    assert "kept no originals" in open_job(admin, run_job()).text
     assert shop.bodies("work") == BODIES
 
 
@@ -163,7 +163,7 @@ def test_archive_deletion_names_its_group(offline, admin):
 
 def test_deletion_can_skip_the_copies(offline, admin):
     dialog = Page.open(admin, f"/brokers/{offline.pk}/archive", vhost="/", name="dead").follow("Delete 3…")
-    assert "for 7 days. Don’t keep undo copies" in dialog.text
+    assert "for 7 days. Don’t keep the originals" in dialog.text
     dialog.press("Delete archived messages", typed="dead", skip_undo="on")
     assert not ArchiveSegment.objects.exists()
 

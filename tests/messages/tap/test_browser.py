@@ -230,8 +230,8 @@ def test_page_includes_risky_routes_after_a_warning_and_reports_copies(page, ser
     unbind_during_traffic(any_broker, vhost, channel)
     expect(page.locator("#tap-copies")).to_contain_text("Copies may be duplicates")
     assert find_axe_violations(page) == []
-    page.goto(server.url + page.get_by_role("link", name="View the safety copies").get_attribute("href"))
-    expect(page.locator("#safety-copies")).to_contain_text("Kept by a live tap")
+    page.goto(server.url + page.get_by_role("link", name="View the archive").get_attribute("href"))
+    expect(page.locator(".archive")).to_contain_text("Kept by a live tap")
 
 
 def unbind_during_traffic(broker, vhost, channel):

@@ -83,8 +83,8 @@ def test_timeline_links_to_copies_with_their_queues_masking_and_permissions(here
     admin = signed_in(make_user("root", Role.ADMINISTRATOR))
     outsider = signed_in(make_user("other", (Role.ADMINISTRATOR, here, "other")))
     (event,) = admin.get("/api/v1/timeline").json()["items"]
-    assert "kept 1 safety copy" in event["detail"]
-    url = f"/brokers/{here.pk}/archive/safety-copies?vhost={vhost}&name=work"
+    assert "kept 1 message in the archive" in event["detail"]
+    url = f"/brokers/{here.pk}/archive/copies?vhost={vhost}&name=work"
     assert escape(url) in admin.get("/timeline").text
     page = admin.get(url).text
     assert "70707" in page

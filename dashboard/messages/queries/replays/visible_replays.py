@@ -11,6 +11,7 @@ from itertools import islice
 
 from django.db.models import Q
 from django.db.models.fields.json import KT
+from django.urls import reverse
 
 from brokers.core.large_tables import iter_in_pages, match_unindexed
 from brokers.jobs.models import LIVE, Job, JobState
@@ -21,7 +22,6 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role
-from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
 
 _QUEUES_NAMED = 2
@@ -130,7 +130,8 @@ class Replay:
         """The URL of the queue's safety copies, or "" if the job kept none or the user may not see messages."""
         if not (self.get_message_count("safety_copies") and self.job.broker_id and self.may_peek):
             return ""
-        return f"{get_archive_url(self.job.broker_id, self.spec.vhost, self.spec.queue)}#safety-copies"
+        query = {"vhost": self.spec.vhost, "name": self.spec.queue}
+        return reverse("pages:safety_copies", args=[self.job.broker_id], query=query)
 
     def _redact_status_message(self, detail: str) -> str:
         if self.hides_target and detail and self.job.state in {JobState.RUNNING, JobState.FAILED}:

@@ -100,7 +100,7 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
 def _name_source(replay: Replay) -> str:
     spec = replay.spec
     if spec.undo_of is not None:
-        return f"the undo copies of job {spec.undo_of}"
+        return f"the archived originals of job {spec.undo_of}"
     return "the archive" if spec.from_archive else formats.isolate_bidi_text(spec.queue)
 
 
