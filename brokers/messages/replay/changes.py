@@ -9,7 +9,7 @@ from functools import cache
 from typing import Final, Literal
 
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.replay.header_edits import is_likely_retry_counter, is_number, iter_header_paths
+from brokers.messages.replay.header_edits import is_likely_retry_counter, is_number, iter_header_paths, shows_a_retry
 from brokers.messages.replay.selection_filter import format_header_value
 from brokers.rabbitmq.amqp.fields import Field, encode_table, encode_value
 from brokers.rabbitmq.amqp.properties import Properties, decode_headers, decode_properties, replace_headers
@@ -49,6 +49,7 @@ class KeptHeader:
     value: str
     can_reset: bool
     is_retry_counter: bool
+    shows_a_retry: bool = False
     count: int = 0
 
 
@@ -89,13 +90,14 @@ class ChangeCounter:
             elif part == "header":
                 self._counts[name] += count
                 is_counter = is_likely_retry_counter(name, before[key])
-                if self._is_better_example(name, is_counter=is_counter):
+                is_retry = is_counter and shows_a_retry(name, before[key])
+                if self._is_better_example(name, is_counter=is_counter, is_retry=is_retry):
                     value = _format_part(masked_before(), key)
-                    self._kept[name] = KeptHeader(name, value, is_number(before[key]), is_counter)
+                    self._kept[name] = KeptHeader(name, value, is_number(before[key]), is_counter, is_retry)
 
-    def _is_better_example(self, name: str, *, is_counter: bool) -> bool:
-        if name in self._kept:
-            return is_counter and not self._kept[name].is_retry_counter
+    def _is_better_example(self, name: str, *, is_counter: bool, is_retry: bool) -> bool:
+        if kept := self._kept.get(name):
+            return (is_counter, is_retry) > (kept.is_retry_counter, kept.shows_a_retry)
         return len(self._kept) < _MAX_LISTED
 
     def _mask(self, message: RawMessage) -> _Parts:

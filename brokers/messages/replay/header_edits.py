@@ -21,6 +21,7 @@ _COUNTER: Final = re.compile(
     r"retry|retrie[sd]|attempt|requeue|redeliver|republish|(?<![a-z])tries|(deliver|fail|error|reject).*count",
     re.IGNORECASE,
 )
+_ATTEMPTS: Final = re.compile(r"(?<!retry.)(?<!retry)attempt|(?<![a-z])tries", re.IGNORECASE)
 _SETTING: Final = re.compile(
     r"max|limit|delay|interval|backoff|timeout|timestamp|ttl|after|until|left|remaining|[^a-z](at|ms|id|time)$",
     re.IGNORECASE,
@@ -54,6 +55,13 @@ def is_likely_retry_counter(path: str, field: Field) -> bool:
     if not is_number(field) or field == _reset(field):
         return False
     return bool(_COUNTER.search(path)) and not _SETTING.search(path.rpartition(".")[2])
+
+
+def shows_a_retry(path: str, field: Field) -> bool:
+    """Return whether a likely retry counter is past the first attempt. A count of attempts starts at 1."""
+    if not is_likely_retry_counter(path, field):
+        return False
+    return not (_ATTEMPTS.search(path) and field.value in {1, b"1"})
 
 
 def _edit_table(table: Table, prefix: str, edits: Mapping[str, HeaderAction]) -> Table:

@@ -43,7 +43,8 @@ _TARGETS: Final = (
     ("exchange", "Another exchange"),
 )
 _FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "header_value", "text")
-_MORE_OPTIONS: Final = (*_FILTERS, "first", "rate", "canary", "stop_after", "to_broker", "to_vhost", "often")
+_MORE_OPTIONS: Final = (*_FILTERS, "first", "rate", "canary", "stop_after", "often")
+_TARGET_FIELDS: Final = ("to_queue", "to_exchange", "key", "to_broker", "to_vhost")
 _RETRIES_FIELD: Final = re.compile(r"retries\.((?:(?!00)[0-9a-f]{2}){1,255})")
 _DEFAULTS: Final = {"keep_routing_key": "on", "pause_on_failures": "on", "limit_backlog": "on"}
 
@@ -69,7 +70,7 @@ class ReplayForm(Form):
 
     to = Choice("Send to", choices=_TARGETS)
     keep_routing_key = Checkbox("Keep the routing key")
-    include_unscanned = Checkbox("Include unscanned messages, without a preview")
+    include_unscanned = Checkbox("Include messages that Warren hasn’t peeked at, without a preview")
     first = _build_count_field("Maximum messages", "Oldest first.")
     reason = _build_name_field("Dead-letter reason", "rejected, expired, maxlen or delivery_limit")
     routing_key = _build_name_field("Original routing key", "The exact key, without wildcards.")
@@ -82,7 +83,7 @@ class ReplayForm(Form):
     key = _build_name_field("Routing key", "Leave blank to keep each message's routing key.")
     to_broker = Text("Target broker", widget=forms.Select)
     to_vhost = _build_name_field("Target vhost", list="vhosts")
-    canary = _build_count_field("Test batch", "Send this many first, then wait for you.")
+    canary = _build_count_field("Pause after", "Send this many messages, then wait for you.")
     rate = Number(
         "Rate limit",
         "Messages per second.",
@@ -120,6 +121,11 @@ class ReplayForm(Form):
     @property
     def target_kind(self) -> str:
         return self._away or str(self.data["to"])
+
+    @property
+    def has_target_error(self) -> bool:
+        lacks_queue = self.target_kind == "queue" and not self.data.get("to_queue")
+        return lacks_queue or any(name in self.errors for name in _TARGET_FIELDS)
 
     @property
     def has_filters(self) -> bool:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+import datetime as dt
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
 
-import msgspec
-from django.core import signing
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
@@ -28,7 +27,6 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import (
-    ConfirmationPrompt,
     create_confirmation_prompt,
     parse_posted_confirmation,
 )
@@ -43,47 +41,20 @@ from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import count_collected
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
-from dashboard.messages.queries.replays.checks import PreReplayCheck, check_planned_replay
-from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_dry_run
+from dashboard.messages.queries.replays.checks import check_planned_replay
+from dashboard.messages.queries.replays.dialog_title import build_dialog_title
+from dashboard.messages.queries.replays.dry_run import summarize_dry_run
 from dashboard.messages.queries.replays.header_paths import parse_header_field_name
 from dashboard.messages.queries.replays.message_changes import build_message_changes
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
-from dashboard.messages.queries.replays.undo import UndoNotice, build_undo_notice
-from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
+from dashboard.messages.queries.replays.undo import build_undo_notice
+from dashboard.messages.queries.scan_status import ScanStatus, datetime_from_ms, get_scan_status
 from dashboard.messages.queries.selected import ScanSelection, is_archive_requested, read_param
+from dashboard.messages.views.replay_preview import ReplayPreview, load_signed_summary
 from dashboard.messages.views.selection_actions import render_action_error
 
-_SALT: Final = "dry run summary"
 _SELECTION_PARAMS: Final = ("vhost", "name", "archived", "undo_of", "group", "digest", *SCAN_PARAMS)
 _LISTED_GROUPS: Final = 4
-
-
-@dataclass(frozen=True, slots=True)
-class _Preview:
-    request: ReplayRequest
-    report: DryRun
-    summary: DryRunSummary
-    button: str
-    prompt: ConfirmationPrompt
-    checks: list[PreReplayCheck]
-    undo: UndoNotice | None
-
-    @property
-    def has_findings(self) -> bool:
-        return bool(self.report.examined or self.report.full or self.report.lost_if_rejected)
-
-    @property
-    def may_declare_exchanges(self) -> bool:
-        return self.request.keep_routing_key and bool(self.report.why)
-
-    @property
-    def must_keep_key(self) -> bool:
-        is_by_name = self.request.target.kind in {"queue", "own_queue"} and not self.request.keep_routing_key
-        return is_by_name and any(way.exchange for way in self.report.go)
-
-    @property
-    def signed_summary(self) -> str:
-        return signing.dumps(msgspec.to_builtins(self.summary), salt=_SALT, compress=True)
 
 
 class _ReplayDialog:
@@ -111,7 +82,7 @@ class _ReplayDialog:
         self.source = ReplaySource()
         self.scan_status = ScanStatus()
         self.read_notice: PeekNotice | None = None
-        self.preview: _Preview | None = None
+        self.preview: ReplayPreview | None = None
         self.is_loading = False
         self.listener_queue = ""
         self.lacks_answer = False
@@ -146,6 +117,13 @@ class _ReplayDialog:
         if self.source.has_preview:
             return False
         return not self.can_scan or bool(self.problem or self.scan_status.error or self.source.outdated_count)
+
+    @property
+    def needs_target(self) -> bool:
+        """Whether the user probably has to choose or correct the target."""
+        if self.preview:
+            return bool(self.preview.summary.stay) and not self.preview.summary.go
+        return bool(self.problem) or self.form.has_target_error
 
     def respond(self) -> HttpResponse:
         if "ticked" in self._params and not {"digest", "group"} & set(self._params):
@@ -205,7 +183,7 @@ class _ReplayDialog:
         if replay.select.count == 0:
             self.hint = "These messages were already replayed, archived or deleted."
             if self.form.has_filters:
-                self.hint = "No scanned messages match the filters."
+                self.hint = "No messages match the filters."
         elif replay.to_queue == "":
             self.hint = "Enter a queue name."
         elif self.source.is_free_to_read and self._request.method == "GET":
@@ -244,14 +222,14 @@ class _ReplayDialog:
         # The job reads the answers.
         target = replay.to_broker or self._broker
         replay_choices.save_retry_answers(self._actor, target, replay.target_vhost, self.form.retry_answers)
-        job = replays.start_audited_replay(self._access, replay, _load_summary(self._request), consent)
+        job = replays.start_audited_replay(self._access, replay, load_signed_summary(self._request), consent)
         if found:
             replay_choices.save_listener_queue(found, listener, replay)
         for header, action in self.form.header_edits_to_save.items():
             saved_header_edits.save_header_edit(self._actor, self._broker, self.vhost, self.queue, header, action)
         return redirect("pages:replay", job.pk)
 
-    def _build_preview(self, replay: ReplayRequest, reason: str = "") -> _Preview:
+    def _build_preview(self, replay: ReplayRequest, reason: str = "") -> ReplayPreview:
         replay = replay.normalize(self._broker)
         if self._step == "try":
             report = replays.simulate_replay(self._access, replay)
@@ -260,12 +238,15 @@ class _ReplayDialog:
         is_filtered = not replay.select.selects_all
         summary = summarize_dry_run(report, clock.now_ms(), first=None if is_filtered else replay.first)
         ticked = len(replay.select.digests) if is_filtered else None
-        button = summary.label_start_button(self.verb, first=replay.first, canary=replay.canary, ticked=ticked)
+        amount = summary.estimate_amount(first=replay.first, ticked=ticked)
+        button = amount.label_start_button(self.verb, canary=replay.canary)
+        title = build_dialog_title(self.verb, amount, replay.target, summary) if button else ""
         prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
         target = replay.to_broker or self._broker
         checks = check_planned_replay(self._rights, target, replay.target_vhost, report, self.source.found)
         undo = build_undo_notice(self._rights, forecast_undo(replay, report))
-        return _Preview(replay, report, summary, button, replace(prompt, reason=reason, offers_new=False), checks, undo)
+        prompt = replace(prompt, reason=reason, offers_new=False)
+        return ReplayPreview(replay, report, summary, title, button, prompt, checks, undo)
 
     def _list_facts(self) -> list[tuple[str, str]]:
         if self.source.found:
@@ -283,19 +264,31 @@ class _ReplayDialog:
             facts.append(("Selected", format_quantity(len(digests), "message")))
         return facts
 
+    def _get_scan_time(self) -> dt.datetime | None:
+        found = self.source.found
+        return None if found is None or self.is_archive else datetime_from_ms(found.selected.scanned_ms)
+
+    def _list_selection_labels(self) -> set[str]:
+        """Return the facts that say which messages the user chose. The others only describe those messages."""
+        labels = {"Failure group", "Filter", "Containing", "Search", "Selected", "Messages"}
+        return labels | {"Variant"} if self.form.selection.variants else labels
+
     def _render(self) -> HttpResponse:
         targets = get_replay_target_choices(self._rights)
         self.form.set_target_broker_choices(self._broker, targets.brokers)
         report = self.preview.report if self.preview else DryRun(0, 0)
+        facts = self._list_facts()
         saved = saved_header_edits.load_header_edits(self._broker, self.vhost, self.queue)
         context = {
             "broker": self._broker,
             "replay": self,
             "form": self.form,
             "preview": self.preview,
-            "facts": self._list_facts(),
+            "facts": facts,
+            "selected": [value for label, value in facts if label in self._list_selection_labels()],
             "selection": [(name, value) for name in _SELECTION_PARAMS for value in self._params.getlist(name)],
             "changes": build_message_changes(report, self.form.header_choices, saved),
+            "scanned_at": self._get_scan_time(),
             "queues": list_target_queue_names(self._broker.pk, self.vhost, self.queue),
             "vhosts": targets.vhosts,
             "retry_questions": self.form.list_retry_questions(report.risks),
@@ -364,14 +357,6 @@ def _parse_source_and_target(rights: Rights, params: QueryDict, away: Away) -> R
     broker_id = read_param(params, "to_broker").strip()
     to_broker = get_broker_or_404(rights, parse_id(broker_id)) if broker_id else None
     return replace(request, to_broker=to_broker, to_vhost=parse_target_vhost(params))
-
-
-def _load_summary(request: HttpRequest) -> DryRunSummary | None:
-    """Return the summary that the user saw, or None if its signature is invalid."""
-    try:
-        return msgspec.convert(signing.loads(request.POST.get("tried", ""), salt=_SALT), DryRunSummary)
-    except signing.BadSignature:
-        return None
 
 
 _BASE: Final = "brokers/<id:broker_id>/dead-letters"

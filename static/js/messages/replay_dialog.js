@@ -3,6 +3,7 @@
 import { morph } from "../core/morph.js";
 
 const FIELDS = "#replay-fields";
+const PARTS = ["#replay-title", ".dialog__b", ".dialog__f"];
 // The user may have changed these since the request was sent.
 const isChoice = (element) => element.matches("select, [type=radio], [type=checkbox]");
 
@@ -30,7 +31,7 @@ document.addEventListener("htmx:beforeSwap", ({ target, detail }) => {
   const focused = document.activeElement;
   const options = fresh.querySelector("#replay-options");
   options.open = Boolean(options.querySelector("[aria-invalid=true]"));
-  for (const part of [".dialog__b", ".dialog__f"]) morph(form.querySelector(part), fresh.querySelector(part), isChoice);
+  for (const part of PARTS) morph(form.querySelector(part), fresh.querySelector(part), isChoice);
   // An edited header moves to the top, and moving an element takes its focus.
   if (focused.id) document.getElementById(focused.id)?.focus();
   window.htmx.process(form);

@@ -8,7 +8,7 @@ from brokers.messages.content.settings import ContentSettings, Rules
 from brokers.messages.replay import scan_sample
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.dry_run import dry_run_replay, forecast_replay_from_scan
-from brokers.messages.replay.header_edits import is_likely_retry_counter
+from brokers.messages.replay.header_edits import is_likely_retry_counter, shows_a_retry
 from brokers.messages.replay.spec import Spec, Target
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.rabbitmq.amqp.fields import Field
@@ -70,3 +70,12 @@ def test_retry_counters_are_told_from_settings():
     others = ["x-max-retries", "retry-delay", "last_attempt_at", "retries-left", "countries", "tenant"]
     assert [name for name in counters + others if is_likely_retry_counter(name, Field("I", 3))] == counters
     assert not is_likely_retry_counter("x-retries", Field("I", 0))
+
+
+def test_first_attempt_is_no_retry():
+    assert not shows_a_retry("attempt", Field("I", 1))
+    assert not shows_a_retry("x-tries", Field("S", b"1"))
+    assert not shows_a_retry("max-attempts", Field("I", 5))
+    assert shows_a_retry("attempt", Field("I", 2))
+    assert shows_a_retry("x-retries", Field("I", 1))
+    assert shows_a_retry("x-retry-attempt", Field("I", 1))

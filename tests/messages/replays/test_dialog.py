@@ -120,7 +120,7 @@ def test_quorum_queue_is_previewed_from_a_scan(watched_broker, vhost, quorum_sho
     quorum_shop.dead_letter([b"%d" % number for number in range(6)], build_properties)
     register_queue(watched_broker, vhost, "dead", "quorum")
     unread = open_replay_dialog(admin, watched_broker, vhost).submit(rate="500")
-    assert "Scan and preview" in unread.text
+    assert "Peek and preview" in unread.text
     assert unread.button == "Replay up to 6 messages"
     assert (reads, AuditEntry.objects.count()) == ([], 0)
 
@@ -132,9 +132,9 @@ def test_quorum_queue_is_previewed_from_a_scan(watched_broker, vhost, quorum_sho
     scanned = unread.submit()
     assert "6 messages will be sent to queue work" in scanned.text
     assert "Likely a retry counter" in scanned.text
-    assert "The queue has 7 messages, but its scan has 6" in scanned.text
+    assert "The queue has 7 messages, but the last peek has 6" in scanned.text
     assert scanned.submit(include_unscanned="on").button == "Replay up to 7 messages"
-    assert "No scanned messages match" in scanned.submit(reason="expired").text
+    assert "No messages match" in scanned.submit(reason="expired").text
     filtered = scanned.submit(header="tenant", header_value="acme-1", first="2")
     assert filtered.button == "Replay 2 messages"
     assert (reads, [entry.action for entry in AuditEntry.objects.all()]) == ([], ["letters.scan"])

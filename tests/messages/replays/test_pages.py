@@ -43,11 +43,11 @@ def test_replay_starts_only_as_previewed(watched_broker, vhost, shop, admin):
     opened = Dialog(admin, f"/brokers/{watched_broker.pk}/dead-letters/replay?vhost={vhost}&name=dead")
     assert not AuditEntry.objects.exists()
     tried = opened.submit(do="start")
-    assert "2 messages will be sent to queue work" in tried.text
+    assert "Replay 2 messages to work?" in tried.text
     assert tried.button == "Replay 2 messages"
     changed = tried.submit(do="start", canary="1")
     assert "The request has changed since the preview." in changed.text
-    assert changed.button == "Send test batch of 1"
+    assert changed.button == "Replay the first 1"
     assert not Job.objects.exists()
     assert tried.submit().submit(do="start").status == 302
     assert AuditEntry.objects.filter(action="letters.dry_run").count() == 1
@@ -65,9 +65,10 @@ def test_replaying_directly_to_the_original_queue_avoids_duplicates(watched_brok
     shop.dead_letter([b"a", b"b"])
     twice = open_replay_dialog(admin, watched_broker, vhost, to="origin")
     assert "audit will get 2 duplicates" in twice.text
+    assert "Replay 2 messages to audit and work?" in twice.text
     assert "Send only to work" in twice.text
     once = twice.submit(do="own_queue")
-    assert "2 messages will be sent to queue work" in once.text
+    assert "Replay 2 messages to work?" in once.text
     assert "Warren sends through warren.replay.work" in once.text
     assert "duplicate" not in once.text
     once.submit(do="start")

@@ -172,13 +172,13 @@ def check_whether_failures_stopped(
     if scanned_ms - last_failure_s * 1000 < _QUIET_MS:
         return PreReplayCheck("warning", f"The cause may not be fixed yet. The last message failed at {last}.")
     if is_partial:
-        return PreReplayCheck("unknown", "The scan did not reach the newest messages, so failures may be continuing.")
+        return PreReplayCheck("unknown", "The peek did not reach the newest messages, so failures may be continuing.")
     if growth >= 1:
         return PreReplayCheck(
             "warning",
-            f"The dead-letter queue is growing by {formats.format_count(growth)}/min. Rescan to see the new failures.",
+            f"The dead-letter queue is growing by {formats.format_count(growth)}/min. Peek again for the new failures.",
         )
-    return PreReplayCheck("ok", f"No failures between {last} and the scan at {scanned}.")
+    return PreReplayCheck("ok", f"No failures between {last} and the peek at {scanned}.")
 
 
 def check_target_queue(name: str, count: int, target: QueueMetrics, *, is_only: bool) -> list[PreReplayCheck]:

@@ -51,6 +51,25 @@ class DuplicateDeliveries(msgspec.Struct, frozen=True):
     count: int
 
 
+class Amount(msgspec.Struct, frozen=True):
+    """The number of messages that a job would handle, or an upper bound."""
+
+    count: int
+    is_exact: bool
+
+    def __str__(self) -> str:
+        messages = format_quantity(self.count, "message")
+        return messages if self.is_exact else f"up to {messages}"
+
+    def label_start_button(self, verb: str, *, canary: int = 0) -> str:
+        """Return the label of the button that starts the job, or "" if the job would do nothing."""
+        if not self.count:
+            return ""
+        if 0 < canary < self.count:
+            return f"{verb} the first {formats.format_count(canary)}"
+        return f"{verb} {self}"
+
+
 class DryRunSummary(msgspec.Struct, frozen=True):
     """The summary of a replay's dry run.
 
@@ -134,31 +153,22 @@ class DryRunSummary(msgspec.Struct, frozen=True):
             stays=tuple(SkippedMessages(mask(stay.reason), stay.count) for stay in stays),
         )
 
-    def label_start_button(
-        self, verb: str, *, first: int | None = None, canary: int = 0, ticked: int | None = None
-    ) -> str:
-        """Return the label of the button that starts the job, or "" if the job would do nothing.
+    @property
+    def keys(self) -> tuple[str, ...]:
+        """The distinct routing keys of the listed routes."""
+        return tuple(dict.fromkeys(key for way in self.ways for key in way.keys))
+
+    def estimate_amount(self, *, first: int | None = None, ticked: int | None = None) -> Amount:
+        """Return how many messages the job would handle.
 
         `ticked` is the number of messages that the user selected individually. It is 0 if the user chose messages with
         a filter, and None if the user chose the whole queue.
         """
         most = min(self.total, first or self.total, ticked or self.total)
         # The unread part of the queue may contain more matches.
-        exact = self.examined >= (most if ticked is None else self.total) or self.go + self.stay >= most
-        most = self.go if exact else most
-        amount = format_quantity(most, "message") if exact else f"up to {format_quantity(most, 'message')}"
-        if not most:
-            return ""
-        if canary and canary < most:
-            return f"Send test batch of {formats.format_count(canary)}"
-        return f"{verb} {amount}"
-
-    def describe_result(self, target: str = "") -> str:
-        """Summarize the result: `4,790 to send, 22 skipped`."""
-        if not self.examined:
-            return "no messages" if not self.total else "not read"
-        skipped = f", {formats.format_count(self.stay)} skipped" if self.stay else ""
-        return f"{formats.format_count(self.go)} to {get_action_verb(target)}{skipped}"
+        if self.examined >= (most if ticked is None else self.total) or self.go + self.stay >= most:
+            return Amount(self.go, is_exact=True)
+        return Amount(most, is_exact=False)
 
 
 def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) -> DryRunSummary:
@@ -195,11 +205,6 @@ def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) 
         stopped_early=dry_run.stopped_early,
         last_name_rule=dry_run.last_name_rule,
     )
-
-
-def get_action_verb(target: str) -> str:
-    """Return "delete", "archive" or "send", depending on what a job does with its messages."""
-    return {"nowhere": "delete", "inbox": "archive"}.get(target, "send")
 
 
 def load_stored_dry_run_summary(progress: Mapping[str, Any]) -> DryRunSummary | None:

@@ -26,7 +26,7 @@ class HeaderRow:
     value: str = ""
     is_sent: bool = False
     can_reset: bool = False
-    is_retry_counter: bool = False
+    shows_a_retry: bool = False
 
     @property
     def field_name(self) -> str:
@@ -34,7 +34,7 @@ class HeaderRow:
 
     @property
     def is_prominent(self) -> bool:
-        return bool(self.is_retry_counter or self.choice or self.saved)
+        return bool(self.shows_a_retry or self.choice or self.saved)
 
     @property
     def options(self) -> list[tuple[str, str]]:
@@ -74,7 +74,7 @@ def build_message_changes(report: DryRun, choices: Mapping[str, str], saved: Map
         row.value = header.value
         row.is_sent = True
         row.can_reset |= header.can_reset
-        row.is_retry_counter = header.is_retry_counter
+        row.shows_a_retry = header.shows_a_retry
     return MessageChanges(
         [row for row in rows.values() if row.is_prominent],
         sorted((row for row in rows.values() if not row.is_prominent), key=lambda row: bool(row.changes)),

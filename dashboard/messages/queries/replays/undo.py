@@ -24,6 +24,10 @@ class UndoNotice:
     # Empty unless this user can solve a problem there.
     settings_url: str
 
+    @property
+    def is_routine(self) -> bool:
+        return self.offer is UndoOffer.AVAILABLE
+
 
 @dataclass(frozen=True, slots=True)
 class UndoCard:

@@ -1,0 +1,110 @@
+"""The replay dialog says what will happen in one sentence, and adds only the warnings that apply."""
+
+import re
+
+import pika
+import pytest
+from playwright.sync_api import expect
+
+from dashboard.messages.queries.group_list import build_group_rows
+from tests.messages.pages.conftest import register_queue
+from tests.messages.replays.test_selections import url
+from tests.messages.replays.test_undo import run_job
+from tests.shell.test_accessibility_browser import find_axe_violations
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.scans import scan_queue
+
+pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.django_db(transaction=True)]
+
+MAX_WORDS = 50
+ERROR = "the payment gateway of the European region did not answer in time, and timed out after 3000 ms"
+TRACE = f'Traceback (most recent call last):\n  File "a.py", line 1, in charge\nTimeoutError: {ERROR}'
+
+
+@pytest.fixture
+def shop(any_broker, vhost, watched_broker):
+    """Quorum queues. With a second subscriber, a replay needs Warren's exchange."""
+    shop = Shop(any_broker, vhost, "quorum")
+    shop.channel.queue_declare("shipping", durable=True)
+    shop.channel.queue_bind("shipping", "orders", "order.*")
+    register_queue(watched_broker, vhost, "dead", "quorum")
+    yield shop
+    shop.close()
+
+
+@pytest.fixture
+def open_dialog(page, live_server, admin, watched_broker, vhost):
+    """Return a function that peeks, and opens the first group's dialog over a page."""
+    page.context.add_cookies(
+        [{"name": name, "value": cookie.value, "url": live_server.url} for name, cookie in admin.cookies.items()]
+    )
+
+    def open_dialog():
+        scan = scan_queue(watched_broker, vhost)
+        page.goto(f"{live_server.url}/archive")
+        link = f'<a href="{url(scan, "replay")}&group={build_group_rows(scan)[0].key}" data-dialog>Open</a>'
+        page.locator("#main").evaluate("(main, link) => main.insertAdjacentHTML('afterbegin', link)", link)
+        page.get_by_role("link", name="Open", exact=True).click()
+        dialog = page.locator("#dialog")
+        expect(dialog.locator("#go")).to_be_enabled()
+        return dialog
+
+    return open_dialog
+
+
+def republish_failures(shop, attempts):
+    """Fail as a consumer does that republishes its failures, without timestamps."""
+    for attempt in attempts:
+        headers = {
+            "attempt": attempt,
+            "x-exception-message": ERROR,
+            "x-exception-stacktrace": TRACE,
+            "x-original-exchange": "orders",
+            "x-original-routingKey": "order.created",
+        }
+        shop.channel.basic_publish("", "dead", b"{}", pika.BasicProperties(delivery_mode=2, headers=headers))
+    shop.wait("dead", len(attempts))
+
+
+def list_words(dialog):
+    return [word for word in dialog.inner_text().split() if re.search(r"\w", word)]
+
+
+def test_republished_failures_need_at_most_50_words(page, shop, vhost, open_dialog):
+    republish_failures(shop, [1, 1, 1])
+    page.set_viewport_size({"width": 360, "height": 640})
+    dialog = open_dialog()
+    expect(dialog).to_have_accessible_name("Replay 3 messages to work?")
+    words = list_words(dialog)
+    assert len(words) <= MAX_WORDS, words
+    assert {"shop", vhost, "dead", "TimeoutError:", "order.created."} <= set(words)
+    expect(dialog.get_by_role("button", name="Replay 3 messages")).to_be_in_viewport(ratio=1)
+    assert not find_axe_violations(page)
+
+    dialog.get_by_text("Headers and details").click()
+    expect(dialog.get_by_text("have no timestamps")).to_be_visible()
+    expect(dialog.get_by_label("Header attempt")).to_be_visible()
+    dialog.get_by_text("Change target").click()
+    dialog.get_by_label("Original exchange").check()
+    expect(dialog).to_have_accessible_name("Replay 3 messages to shipping and work?")
+    dialog.get_by_label("Source queue").check()
+    expect(dialog).to_have_accessible_name("Replay 3 messages to work?")
+    dialog.get_by_role("button", name="Replay 3 messages").click()
+    page.wait_for_url(re.compile(r"/replays/\d+"))
+    page.goto("about:blank")
+    run_job()
+    assert (shop.count("work"), shop.count("shipping")) == (3, 0)
+
+
+def test_one_used_retry_counter_is_a_warning(shop, open_dialog):
+    republish_failures(shop, [1, 4, 1])
+    expect(open_dialog().get_by_text("Likely a retry counter")).to_be_visible()
+
+
+def test_rejected_messages_warn_only_while_they_are_recent(shop, open_dialog, clock):
+    shop.dead_letter([b"a", b"b"])
+    expect(open_dialog().get_by_text("The cause may not be fixed yet")).to_be_visible()
+    clock.advance(300)
+    words = list_words(open_dialog())
+    assert len(words) <= MAX_WORDS, words
+    assert "cause" not in words
