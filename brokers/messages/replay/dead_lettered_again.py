@@ -20,7 +20,7 @@ from brokers.rabbitmq.libraries.failures import is_rejection, read_sent_header
 def describe_test_batch(counts: Mapping[str, int]) -> str:
     """Return a prompt that reports how a replay's test batch went and asks the user to confirm the rest."""
     sent, died = counts["sent"], counts.get("came_back")
-    opening = "Sent a test batch of 1 message" if sent == 1 else f"Sent a test batch of {sent} messages"
+    opening = "Sent the first message" if sent == 1 else f"Sent the first {sent} messages"
     if not died:
         return f"{opening}. Confirm to replay the rest."
     back = "The message failed again" if sent == 1 else f"So far, {died} of them failed again"

@@ -109,7 +109,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         )
     counted, why = peek.facts, peek.warning
     if peek.memory_limit and spec.select.selects_all:
-        why = "The broker’s free memory limited the dry run. The job needs memory only for messages that stay."
+        why = "The broker’s free memory limited the preview. The job needs memory only for messages that stay."
         why += "" if peek.order_kept else f" {REORDERED}"
     held = count_messages_held_by_consumers(
         broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers

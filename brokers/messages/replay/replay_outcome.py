@@ -143,7 +143,7 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
     if any(queue.suspected for queue in watch.failure_queues.values()):
         why = "Their headers don’t show whether they came from this replay. Check their errors."
     else:
-        why = "Warren doesn’t read that queue automatically. Scan or collect it to identify them."
+        why = "Warren doesn’t read that queue automatically. Peek at it or follow it to identify them."
     detail = f"New messages arrived in the dead-letter queue. {why}"
     return ReplayResult(Outcome.POSSIBLY_FAILED, f"Up to {format_count(most)} {of_sent}", detail)
 
@@ -156,7 +156,7 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
     if counts.get("in_doubt"):
         return ReplayResult(Outcome.INCOMPLETE, summary, f"Decide what to do with the messages in doubt.{sent}")
     if counts.get("unroutable") or counts.get("held"):
-        return ReplayResult(Outcome.INCOMPLETE, summary, f"The ledger shows why messages stayed behind.{sent}")
+        return ReplayResult(Outcome.INCOMPLETE, summary, f"The message list shows why messages stayed behind.{sent}")
     if counts.get("damaged"):
         return ReplayResult(Outcome.INCOMPLETE, summary, f"Restore a backup to recover the damaged messages.{sent}")
     missing = counts.get("missing", 0) if expected is None else expected - done - counts.get("sent_before", 0)

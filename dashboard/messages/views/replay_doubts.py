@@ -121,7 +121,7 @@ def _get_selected_message_keys(request: HttpRequest, replay: Replay) -> list[tup
     try:
         return [parse_ledger_entry_id(line) for line in request.POST.getlist("line")]
     except ValueError as error:
-        raise Http404("This ledger entry does not exist.") from error
+        raise Http404("This message is not in the replay.") from error
 
 
 def _has_matching_id(row: LedgerMessage, ids: set[str]) -> bool:

@@ -14,7 +14,7 @@ from tests.support.cases import all_cases
 @all_cases(
     ("counts", "said"),
     [
-        ({"sent": 9}, "Sent a test batch of 9 messages. Confirm"),
+        ({"sent": 9}, "Sent the first 9 messages. Confirm"),
         ({"sent": 9, "came_back": 0}, "9 messages. Confirm"),
         ({"sent": 1, "came_back": 1}, "1 message. The message failed again. Confirm"),
         ({"sent": 9, "came_back": 2}, "So far, 2 of them failed again. Confirm"),

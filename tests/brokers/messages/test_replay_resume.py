@@ -44,7 +44,7 @@ def test_resumed_replay_sends_the_remaining_messages(broker, vhost, shop):
         )
     )
     assert (job.state, job.counts["sent"]) == ("waiting", 5)
-    assert job.detail.startswith("Sent a test batch of 5 messages")
+    assert job.detail.startswith("Sent the first 5 messages")
     jobs.resume_job(job.pk)
     job = run_job_inline(job)
     assert (job.state, counts(job)) == ("done", SENT | {"sent": 8})

@@ -33,12 +33,7 @@ from dashboard.messages.queries.replays.progress import (
     compute_rate_series,
     estimate_batch_time_spans,
 )
-from dashboard.messages.queries.replays.progress_bar import (
-    ReplayStep,
-    build_live_progress_values,
-    build_progress_steps_for_job,
-    get_expected_message_count,
-)
+from dashboard.messages.queries.replays.progress_bar import build_live_progress_values, get_expected_message_count
 from dashboard.messages.queries.replays.rate_chart import build_rate_chart
 from dashboard.messages.queries.replays.undo import UndoCard, build_undo_card
 from dashboard.messages.queries.replays.visible_replays import (
@@ -89,7 +84,6 @@ class ReplayPage:
     result: ReplayResult
     progress: ReplayProgress
     dry_run: DryRunSummary | None
-    steps: tuple[ReplayStep, ...]
     chart: StandaloneChart | None
     rows: tuple[LedgerRow, ...]
     doubts: list[UnconfirmedMessageGroup]
@@ -108,6 +102,16 @@ class ReplayPage:
     def state(self) -> tuple[str, str, str]:
         """The label, icon and color of the replay's state."""
         return get_state_badge(self.replay)
+
+    @property
+    def is_active(self) -> bool:
+        return self.replay.job.state in ACTIVE
+
+    @property
+    def has_unsent_messages(self) -> bool:
+        """Whether the message list has something to explain."""
+        progress = self.progress
+        return any((progress.uncertain_delivery_count, progress.undelivered_count, progress.skipped_count))
 
     @property
     def offers_reveal(self) -> bool:
@@ -281,8 +285,7 @@ def build_replay_page(
     )
     start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
     values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
-    steps = tuple(build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
-    cells = build_live_progress_values(replay, progress, steps)
+    cells = build_live_progress_values(replay, progress)
     tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target)
     listed = NOT_CONFIRMED if open_only else ()
     lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
@@ -291,7 +294,6 @@ def build_replay_page(
         result=replay.result,
         progress=progress,
         dry_run=dry_run,
-        steps=steps,
         chart=build_rate_chart(values, start_ms, end_ms, replay.spec.rate),
         rows=tuple(build_ledger_row(replay, message, zone) for message in lines),
         doubts=group_unconfirmed_messages(replay) if progress.uncertain_delivery_count and not job.is_live else [],

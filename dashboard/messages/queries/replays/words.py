@@ -129,7 +129,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
 def build_count_tiles(progress: ReplayProgress, came_back: int, target: Target) -> list[Tile]:
     """Return the tiles that show a replay's message counts, in display order."""
     remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
-    held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
+    held = Tile("page.held", "Held back", "paused", "idle", "still in the source; the message list has the reason")
     word = "Put back" if target.is_put_back else {"inbox": "Archived", "nowhere": "Deleted"}.get(target.kind, "Sent")
     if not target.requires_publishing:
         detail = "returned to the archive" if target.is_put_back else "removed from the source"
