@@ -123,7 +123,8 @@ class _ReplayDialog:
         """Whether the user probably has to choose or correct the target."""
         if self.preview:
             return bool(self.preview.summary.stay) and not self.preview.summary.go
-        return bool(self.problem) or self.form.has_target_error
+        has_other_target = self.form.target_kind != "own_queue"
+        return self.form.has_target_error or (has_other_target and bool(self.problem))
 
     def respond(self) -> HttpResponse:
         if "ticked" in self._params and not {"digest", "group"} & set(self._params):

@@ -6,8 +6,6 @@ import pika
 import pytest
 from playwright.sync_api import expect
 
-from dashboard.messages.queries.group_list import build_group_rows
-from tests.messages.pages.conftest import register_queue
 from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import run_job
 from tests.shell.test_accessibility_browser import find_axe_violations
@@ -17,17 +15,24 @@ from tests.support.messages.scans import scan_queue
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.django_db(transaction=True)]
 
 MAX_WORDS = 50
+QUORUM = {"x-queue-type": "quorum"}
 ERROR = "the payment gateway of the European region did not answer in time, and timed out after 3000 ms"
 TRACE = f'Traceback (most recent call last):\n  File "a.py", line 1, in charge\nTimeoutError: {ERROR}'
 
 
 @pytest.fixture
 def shop(any_broker, vhost, watched_broker):
-    """Quorum queues. With a second subscriber, a replay needs Warren's exchange."""
+    """Quorum queues. With two subscribers, a replay needs Warren's exchange."""
     shop = Shop(any_broker, vhost, "quorum")
-    shop.channel.queue_declare("shipping", durable=True)
-    shop.channel.queue_bind("shipping", "orders", "order.*")
-    register_queue(watched_broker, vhost, "dead", "quorum")
+    channel = shop.channel
+    channel.exchange_declare("events", "topic", durable=True)
+    channel.exchange_declare("dlx", "direct", durable=True)
+    for queue in ("billing.charge", "shipping.label"):
+        dead_lettering = {"x-dead-letter-exchange": "dlx", "x-dead-letter-routing-key": queue}
+        channel.queue_declare(queue, durable=True, arguments=QUORUM | dead_lettering)
+        channel.queue_bind(queue, "events", "order.*")
+        channel.queue_declare(f"{queue}.dlq", durable=True, arguments=QUORUM)
+        channel.queue_bind(f"{queue}.dlq", "dlx", queue)
     yield shop
     shop.close()
 
@@ -39,10 +44,13 @@ def open_dialog(page, live_server, admin, watched_broker, vhost):
         [{"name": name, "value": cookie.value, "url": live_server.url} for name, cookie in admin.cookies.items()]
     )
 
-    def open_dialog():
-        scan = scan_queue(watched_broker, vhost)
+    # This server has no WebSockets.
+    page.route_web_socket("**/ws/live", lambda _socket: None)
+
+    def open_dialog(queue="billing.charge.dlq"):
+        scan = scan_queue(watched_broker, vhost, queue)
         page.goto(f"{live_server.url}/archive")
-        link = f'<a href="{url(scan, "replay")}&group={build_group_rows(scan)[0].key}" data-dialog>Open</a>'
+        link = f'<a href="{url(scan, "replay", 0)}" data-dialog>Open</a>'
         page.locator("#main").evaluate("(main, link) => main.insertAdjacentHTML('afterbegin', link)", link)
         page.get_by_role("link", name="Open", exact=True).click()
         dialog = page.locator("#dialog")
@@ -59,11 +67,11 @@ def republish_failures(shop, attempts):
             "attempt": attempt,
             "x-exception-message": ERROR,
             "x-exception-stacktrace": TRACE,
-            "x-original-exchange": "orders",
+            "x-original-exchange": "events",
             "x-original-routingKey": "order.created",
         }
-        shop.channel.basic_publish("", "dead", b"{}", pika.BasicProperties(delivery_mode=2, headers=headers))
-    shop.wait("dead", len(attempts))
+        shop.channel.basic_publish("dlx", "billing.charge", b"{}", pika.BasicProperties(headers=headers))
+    shop.wait("billing.charge.dlq", len(attempts))
 
 
 def list_words(dialog):
@@ -74,10 +82,10 @@ def test_republished_failures_need_at_most_50_words(page, shop, vhost, open_dial
     republish_failures(shop, [1, 1, 1])
     page.set_viewport_size({"width": 360, "height": 640})
     dialog = open_dialog()
-    expect(dialog).to_have_accessible_name("Replay 3 messages to work?")
+    expect(dialog).to_have_accessible_name("Replay 3 messages to billing.charge?")
     words = list_words(dialog)
-    assert len(words) <= MAX_WORDS, words
-    assert {"shop", vhost, "dead", "TimeoutError:", "order.created."} <= set(words)
+    assert len(words) <= MAX_WORDS, " ".join(words)
+    assert {"shop", vhost, "billing.charge.dlq", "TimeoutError:", "order.created."} <= set(words)
     expect(dialog.get_by_role("button", name="Replay 3 messages")).to_be_in_viewport(ratio=1)
     assert not find_axe_violations(page)
 
@@ -86,14 +94,15 @@ def test_republished_failures_need_at_most_50_words(page, shop, vhost, open_dial
     expect(dialog.get_by_label("Header attempt")).to_be_visible()
     dialog.get_by_text("Change target").click()
     dialog.get_by_label("Original exchange").check()
-    expect(dialog).to_have_accessible_name("Replay 3 messages to shipping and work?")
+    expect(dialog).to_have_accessible_name("Replay 3 messages to billing.charge and shipping.label?")
+    expect(dialog.get_by_text("will get 3 duplicates")).to_be_visible()
     dialog.get_by_label("Source queue").check()
-    expect(dialog).to_have_accessible_name("Replay 3 messages to work?")
+    expect(dialog).to_have_accessible_name("Replay 3 messages to billing.charge?")
     dialog.get_by_role("button", name="Replay 3 messages").click()
     page.wait_for_url(re.compile(r"/replays/\d+"))
     page.goto("about:blank")
     run_job()
-    assert (shop.count("work"), shop.count("shipping")) == (3, 0)
+    assert (shop.count("billing.charge"), shop.count("shipping.label")) == (3, 0)
 
 
 def test_one_used_retry_counter_is_a_warning(shop, open_dialog):
@@ -103,8 +112,8 @@ def test_one_used_retry_counter_is_a_warning(shop, open_dialog):
 
 def test_rejected_messages_warn_only_while_they_are_recent(shop, open_dialog, clock):
     shop.dead_letter([b"a", b"b"])
-    expect(open_dialog().get_by_text("The cause may not be fixed yet")).to_be_visible()
+    expect(open_dialog("dead").get_by_text("The cause may not be fixed yet")).to_be_visible()
     clock.advance(300)
-    words = list_words(open_dialog())
-    assert len(words) <= MAX_WORDS, words
+    words = list_words(open_dialog("dead"))
+    assert len(words) <= MAX_WORDS, " ".join(words)
     assert "cause" not in words
