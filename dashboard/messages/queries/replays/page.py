@@ -18,6 +18,7 @@ from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
+from brokers.messages.replay.result_warnings import RETRIES_UNKNOWN
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
@@ -106,6 +107,15 @@ class ReplayPage:
     @property
     def is_active(self) -> bool:
         return self.replay.job.state in ACTIVE
+
+    @property
+    def warnings(self) -> list[str]:
+        return [warning for warning in self.result.warnings if warning != RETRIES_UNKNOWN]
+
+    @property
+    def caveat(self) -> str:
+        """What Warren couldn't check, which is no warning."""
+        return RETRIES_UNKNOWN if RETRIES_UNKNOWN in self.result.warnings else ""
 
     @property
     def has_unsent_messages(self) -> bool:

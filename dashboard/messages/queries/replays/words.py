@@ -38,12 +38,6 @@ OUTCOMES = {
     MessageOutcome.STORED: ("In doubt, archived", "doubt", "warning"),
     MessageOutcome.SENT_BEFORE: ("Handled earlier", "ok", "idle"),
 }
-_TO = {
-    "own_queue": "Messages are replayed to their source queue",
-    "origin": "Messages are replayed to their original exchange and routing key",
-    "queue": "Messages are sent to one queue",
-    "exchange": "Messages are sent to one exchange",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +88,7 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
     source = f"the {replay.spec.source_name}"
     if replay.spec.is_edited:
         return f"{begun}. The original is removed from {source} after the broker confirms the edited message."
-    return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
+    return f"{begun}. Each message is removed from {source} after the broker confirms it."
 
 
 def _name_source(replay: Replay) -> str:
