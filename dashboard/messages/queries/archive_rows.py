@@ -103,7 +103,7 @@ class ArchiveListing:
             row = rows.setdefault(queue, self._create_row(queue))
             row.counts_by_reason[reason] = count
             if reason == _DAMAGED or (count_with_ttl < count and not retention_days):
-                row.kept_until = "Replayed or deleted"
+                row.kept_until = "replayed or deleted"
             if reason != _DAMAGED:
                 row.add_expiry(ttl_ends_ms)
                 row.add_expiry(since_ms + retention_days * clock.DAY_MS if retention_days else None)
@@ -131,7 +131,7 @@ class ArchiveListing:
     def _create_safety_copy_row(self, queue: _Queue, job_id: int | None, last_id: int) -> ArchiveRow:
         row = self._create_row(queue)
         row.job_id = job_id
-        row.kept_until = "Deleted"
+        row.kept_until = "deleted"
         query = {"vhost": row.vhost, "name": row.queue, "replay": job_id or 0}
         if self._may(Permission.PEEK, row):
             row.url = reverse("pages:safety_copies", args=[row.broker.pk], query=query)
@@ -148,7 +148,7 @@ class ArchiveListing:
             if is_in_scope and self._can_see(queue):
                 row = self._create_row(queue)
                 row.counts_by_reason["Edited for a replay that has no confirm yet."] = 1
-                row.kept_until = "Sent or erased"
+                row.kept_until = "sent or erased"
                 row.job_id = job.pk
                 yield row
 

@@ -54,7 +54,7 @@ def test_replaying_all_leaves_out_the_copies_of_sent_messages(here: Broker, vhos
     archive = Page.open(admin, "/archive")
     assert "4 messages from 1 queue are waiting for a replay" in archive.text
     for row in (
-        "4 messages Archived by a user. Until Replayed or deleted",
+        "4 messages Archived by a user. Until replayed or deleted",
         "2 messages No proof of delivery.",
         "1 message Deleted. Kept for undo.",
         f"2 messages Already sent. Kept for undo. View job {sent.pk}",
@@ -82,7 +82,7 @@ def test_rows_and_their_links_follow_the_grants(here: Broker, vhost: str, shop: 
     sent = store_every_kind(here, vhost)
     ReplayEdit.objects.create(job=sent, sealed=b"")
     viewer = Page.open(signed_in(make_user("viewer", (Role.VIEWER, here, vhost))), "/archive")
-    assert viewer.text.count(" Until ") == 7  # six rows and the heading
+    assert viewer.text.count(" Until ") == 6
     assert not {"dead", "Replay dead", "Allow replay…", "Put back…"} & set(viewer.links)
     stranger = signed_in(make_user("stranger", (Role.ADMINISTRATOR, here, "another")))
     assert "The archive is empty" in Page.open(stranger, "/archive").text
@@ -106,7 +106,7 @@ def test_row_shows_each_reason_and_the_first_expiry() -> None:
     archive_storage.insert_messages(broker, "/", "dead", [MESSAGE], "", [ArchiveNote(interrupted_reads.RESCUED)])
     reasons, days, kept_until = read_row()
     assert reasons["Saved by Warren, because RabbitMQ would have dropped the messages."] == 1
-    assert (days, kept_until) == (5, "Replayed or deleted")
+    assert (days, kept_until) == (5, "replayed or deleted")
     update_settings(retention_days=3)
     assert read_row()[1:] == (3, "")
     ArchiveSegment.objects.update(is_damaged=True)
@@ -118,4 +118,4 @@ def test_edit_is_listed_until_it_is_sent() -> None:
     job = enqueue_replay(make_broker(), "/")
     ReplayEdit.objects.create(job=job, sealed=b"")
     page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), "/archive")
-    assert f"Edited for a replay that has no confirm yet. View job {job.pk} Until Sent or erased" in page.text
+    assert f"Edited for a replay that has no confirm yet. View job {job.pk} Until sent or erased" in page.text
