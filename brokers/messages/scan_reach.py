@@ -32,7 +32,7 @@ _SAMPLES: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class ScanReach:
-    """A scan will read about `count` of `ready` messages. `reason` completes a sentence after "because"."""
+    """A peek will read about `count` of `ready` messages. `reason` completes a sentence after "because"."""
 
     ready: int
     count: int
@@ -48,7 +48,7 @@ class ScanReach:
         """Return why a scan will stop early, or an empty string."""
         if not self.reason:
             return ""
-        text = f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}."
+        text = f"A peek will read about {self.count:,} of {self.ready:,} messages, because {self.reason}."
         return f"{text} {self.caveat}".strip()
 
 

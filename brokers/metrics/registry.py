@@ -33,9 +33,9 @@ _GREATEST = frozenset(
 _LEAST = frozenset({"capacity", "running", "uptime"})
 
 _LABELS = {
-    "collected_total": "Messages, including collected",
-    "collected_growth": "Growth, including collected",
-    "collected_age": "Oldest message, including collected",
+    "collected_total": "Messages, including archived",
+    "collected_growth": "Growth, including archived",
+    "collected_age": "Oldest message, including archived",
     "unacked": "Unacked",
     "time_lag": "Consumer lag",
     "lag_source": "Consumer lag source",

@@ -77,7 +77,7 @@ def test_every_form_shows_the_same_matches(
     expect(page.get_by_text("Deleted the team")).to_be_visible()
 
     page.goto(f"{url}/settings/messages")
-    page.get_by_role("link", name="Add scan rule…").click()
+    page.get_by_role("link", name="Follow queues…").click()
     dialog.get_by_label("Vhost").fill(vhost)
     expect(dialog.locator(".selection__matches")).to_have_text("Matches 1 dead-letter queue: orders.parked")
 

@@ -100,7 +100,7 @@ def test_pages_are_accessible_and_have_a_stable_layout(
         assert answer is not None
         assert answer.ok, address
         if address == messages:
-            page.get_by_role("button", name="Scan 36 messages").click()
+            page.get_by_role("button", name="Peek at 36 messages").click()
             expect(page.get_by_role("heading", name="Failure groups")).to_be_visible()
         if address == "/alerts/rules/new":
             expect(page.get_by_role("heading", name="Backtest")).to_be_visible()

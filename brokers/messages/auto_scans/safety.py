@@ -45,8 +45,8 @@ _ARCHIVE_REMEDY: Final = "Move its messages to the archive."
 POLICY_REMEDY: Final = "Remove the limit with a policy for this queue alone."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
-    "The queue has consumers, and a scan would withhold messages from them.",
-    "Scans resume when it has none.",
+    "The queue has consumers, and a peek would withhold messages from them.",
+    "Following resumes when it has none.",
     ReasonCode.CONSUMERS,
 )
 TOO_LARGE: Final = Obstacle(
@@ -60,25 +60,23 @@ UNKNOWN_MEMORY: Final = Obstacle(
     "Give Warren’s user the monitoring tag.",
 )
 LOW_MEMORY: Final = Obstacle("The broker is low on memory.", _RETRIES)
-FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Scan the queue manually to see the error.")
+FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Peek at the queue to see the error.")
 INTERRUPTED: Final = Obstacle(
     "Two reads in a row lost their connection while receiving messages.",
-    "Scan the queue manually to see the error. Warren resumes after a read succeeds.",
+    "Peek at the queue to see the error. Warren resumes after a read succeeds.",
     ReasonCode.INTERRUPTED,
 )
 FORBIDDEN: Final = Obstacle(
     "RabbitMQ denied access to the queue.", "Grant Warren’s management user the read and configure permissions on it."
 )
 REPLAYING: Final = Obstacle(
-    "A replay is using the queue.", "Scans resume when the replay ends or is canceled.", ReasonCode.REPLAYING
+    "A replay is using the queue.", "Following resumes when the replay ends or is canceled.", ReasonCode.REPLAYING
 )
 DELIVERY_COUNT_RISK: Final = (
-    "Before RabbitMQ 4.3, each scan raises the delivery counts in a quorum queue. If a policy change or an upgrade "
+    "Before RabbitMQ 4.3, each peek raises the delivery counts in a quorum queue. If a policy change or an upgrade "
     "later gives the queue a delivery limit, the next requeue can drop all its messages."
 )
-RAISES_COUNTS: Final = Obstacle(
-    DELIVERY_COUNT_RISK, "Use a classic queue, or accept this risk in a rule that allows raising delivery counts."
-)
+RAISES_COUNTS: Final = Obstacle(DELIVERY_COUNT_RISK, "Use a classic queue, or allow raising delivery counts.")
 
 
 def raises_delivery_counts(info: QueueInfo) -> bool:
@@ -94,26 +92,26 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
     uncollectable = (
         (
             facts.queue_type not in {"classic", "quorum"},
-            "Only classic and quorum queues are scanned automatically.",
+            "Only classic and quorum queues can be followed.",
             "Dead-letter to a classic or quorum queue.",
         ),
         (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
-        (record.auto_delete, "RabbitMQ would auto-delete the queue after a scan.", "Declare it without auto-delete."),
+        (record.auto_delete, "RabbitMQ would auto-delete the queue after a peek.", "Declare it without auto-delete."),
         (
             "x-expires" in record.declared_arguments or "expires" in policy,
-            "Scans would keep the queue from expiring.",
+            "Following would keep the queue from expiring.",
             "Remove its expires setting.",
         ),
         (
             "federation-upstream" in policy or "federation-upstream-set" in policy,
-            "A scan could pull messages from the queue’s federation upstream.",
+            "A peek could pull messages from the queue’s federation upstream.",
             "Exclude the queue from the federation policy.",
         ),
     )
     unscannable = (
         (
             facts.single_active_consumer,
-            "A scan would become the queue’s single active consumer.",
+            "Warren would become the queue’s single active consumer.",
             "Declare it without x-single-active-consumer.",
         ),
         (
@@ -161,6 +159,6 @@ def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstac
     policy_plan = plan_limit_policy(info)
     remedy = POLICY_REMEDY if policy_plan.policy else policy_plan.detail
     if needs_opt_in:
-        remedy += " A rule must also allow raising delivery counts."
+        remedy += " Also allow raising delivery counts."
     code = ReasonCode.NEEDS_POLICY if policy_plan.policy else ReasonCode.OTHER
-    return Obstacle(f"Scans could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy, code)
+    return Obstacle(f"Peeks could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy, code)

@@ -38,7 +38,7 @@ class ScanOutdatedError(store.ScanUnavailableError):
 
     def __init__(self) -> None:
         super().__init__(
-            "Warren is updating this scan after an upgrade or a change to the message settings. Try again shortly."
+            "Warren is updating these groups after an upgrade or a change to the message settings. Try again shortly."
         )
 
 
@@ -61,7 +61,7 @@ def refresh_scan(scan: Scan) -> Scan:
     analysis and raises ScanOutdatedError. Raises ScanUnavailableError if the scan can't be used at all.
     """
     if not store.can_decrypt(scan):
-        raise store.ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
+        raise store.ScanUnavailableError("These copies were encrypted with a key that is no longer in the key list.")
     if scan.is_archive:
         if not refresh_archive_scan(scan):
             raise ScanOutdatedError
@@ -75,7 +75,7 @@ def refresh_scan(scan: Scan) -> Scan:
             and clock.now_ms() - last.created_ms < _RETRY_MS
         ):
             raise store.ScanUnavailableError(
-                "Warren could not update this scan for its current version and message settings."
+                "Warren could not update these groups for its current version and message settings."
             )
         with suppress(jobs.BusyError):
             _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
@@ -132,7 +132,7 @@ def run_scan(running: RunningJob) -> None:
     is_resumed = "scan" in running.progress
     scan = broker.scans.filter(pk=running.progress["scan"]).first() if is_resumed else _open_scan(running, broker)
     if scan is None or (is_resumed and not scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists()):
-        raise JobFailedError("The scan was interrupted. The messages are still in the queue.")
+        raise JobFailedError("The peek was interrupted. The messages are still in the queue.")
     with _stop_if_discarded(scan, running):
         if not is_resumed:
             store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running))
@@ -141,7 +141,7 @@ def run_scan(running: RunningJob) -> None:
         queue_scanned.send(Scan, scan=scan, job=running.job)
         exclude_removed_messages_from_scan(scan)
         archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
-        running.detail = f"Scanned {format_count_with_noun(scan.count, 'message')}.{archived}"
+        running.detail = f"Grouped {format_count_with_noun(scan.count, 'message')}.{archived}"
     _enforce_storage_limit()
 
 
@@ -153,7 +153,7 @@ def _stop_if_discarded(scan: Scan, running: RunningJob) -> Iterator[None]:
     except (store.ScanUnavailableError, IntegrityError):
         if Scan.objects.filter(pk=scan.pk, expires_ms__gt=0).exists():
             raise
-        running.detail = "The scan was discarded."
+        running.detail = "The copies were discarded."
 
 
 def _open_scan(running: RunningJob, broker: Broker) -> Scan:
@@ -188,7 +188,7 @@ def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **pa
             jobs.cancel_job(paused.pk)
     return jobs.create_job(
         SCAN,
-        title=f"Scan of {queue}",
+        title=f"Peek at {queue}",
         source=source,
         broker=broker,
         params={"vhost": vhost, "queue": queue, **params},

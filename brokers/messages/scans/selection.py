@@ -149,4 +149,4 @@ def _require_same_meaning(index: ScanIndex, selection: Selection, scan_id: int) 
     if index.find_read_ms(scan_id) is None:
         raise ScanUnavailableError
     if any(index.regrouped.get(key, 0) > scan_id for key in (*selection.groups, *selection.variants)):
-        raise ScanUnavailableError("A newer scan has regrouped these messages. Select them again.")
+        raise ScanUnavailableError("A newer peek has regrouped these messages. Select them again.")

@@ -52,18 +52,18 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
 def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: bool) -> str:
     ready = report.facts.ready
     if is_full:
-        return f"A scan stores at most {store.MAX_SCAN_BYTES >> 30} GiB of compressed messages."
+        return f"A peek stores at most {store.MAX_SCAN_BYTES >> 30} GiB of compressed messages."
     if report.memory_limit:
         reordered = "" if report.order_kept else f" {REORDERED}"
-        return f"The scan stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
+        return f"The peek stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
     if report.fewer:
-        return report.fewer.replace("The peek", "The scan")
+        return report.fewer
     if report.count == ready or (ready or 0) < report.count < limit:
         return ""
     if report.count >= store.MAX_MESSAGES:
-        return f"A scan reads at most {store.MAX_MESSAGES:,} messages."
+        return f"A peek reads at most {store.MAX_MESSAGES:,} messages."
     if report.count >= limit:
-        return f"The scan was limited to {limit:,} messages."
+        return f"The peek was limited to {limit:,} messages."
     if report.count >= report.plan.messages:
         return "Because of the queue’s delivery limit, Warren reads one message at a time and stops early."
-    return "The other messages expired or went to consumers during the scan." if ready is not None else ""
+    return "The other messages expired or went to consumers during the peek." if ready is not None else ""

@@ -34,7 +34,7 @@ T = TypeVar("T")
 class ScanUnavailableError(MessagesError):
     """The scan has expired, was replaced, or can't be used yet."""
 
-    def __init__(self, detail: str = "This scan has expired or was replaced by a newer scan.") -> None:
+    def __init__(self, detail: str = "These copies have expired, or a newer peek has replaced them.") -> None:
         super().__init__(detail)
 
 
@@ -160,5 +160,5 @@ def can_decrypt(scan: Scan) -> bool:
 def _get_cipher(scan: Scan) -> AESGCM:
     cipher = find_cipher(scan.sealed_key)
     if cipher is None:
-        raise ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
+        raise ScanUnavailableError("These copies were encrypted with a key that is no longer in the key list.")
     return cipher

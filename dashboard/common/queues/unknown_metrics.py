@@ -14,7 +14,7 @@ from brokers.registry.details import DOWN, QueueDetail
 _QOS_0 = "RabbitMQ has no metrics for MQTT QoS 0 queues, which don’t store messages."
 _DOWN = "The queue is down, so RabbitMQ reports no metrics for it."
 _NO_FIGURES = "RabbitMQ lists this queue, but no node reports its metrics."
-_NOT_COLLECTED = "Warren doesn’t collect this queue’s messages."
+_NOT_COLLECTED = "Warren doesn’t move this queue’s messages to the archive."
 _PACES = frozenset({"growth", "drain_time", "drain_time_recent"})
 _NO_BACKLOG = "This metric doesn’t apply to streams, which keep messages after they are consumed."
 _NO_CAPACITY = "Quorum queues don’t report this metric since RabbitMQ 4.3."

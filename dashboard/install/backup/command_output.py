@@ -65,7 +65,7 @@ def describe_replacement(done: Replacement, *, list_returned: bool = True) -> st
             f"Kept {count:,} audit {'entry' if count == 1 else 'entries'} that only the replaced database had."
         )
     for title, items in (
-        ("Not collected until an administrator confirms them again", done.stopped_queues),
+        ("Not followed until an administrator confirms them again", done.stopped_queues),
         ("Still revoked", access.still_revoked),
         ("Access that only the replaced database had, now removed", access.removed),
         ("Kept as administrators, because no other one could sign in", access.kept_administrators),

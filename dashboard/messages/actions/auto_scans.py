@@ -165,7 +165,7 @@ def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allo
             if obstacle.reason_code == ReasonCode.NEEDS_POLICY:
                 remedy = "Allow the policy that removes the limit (allow_policy in the API)."
             raise ActionRefusedError(
-                f"{queue.name} can’t be collected. {obstacle.reason} {remedy} Nothing was changed."
+                f"{queue.name} can’t be followed this way. {obstacle.reason} {remedy} Nothing was changed."
             )
     return checked
 
@@ -205,7 +205,7 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *
             CollectedQueue.objects.filter(**place).exclude(rule__in=broker.auto_scan_rules.all()).delete()
             CollectedQueue.objects.update_or_create(values, initial, **place)
             broker.auto_scan_queues.filter(**place).delete()
-        done.detail = f"Confirmed collecting, with {format_message_count(queue.ready)} in the queue."
+        done.detail = f"Confirmed, with {format_message_count(queue.ready)} in the queue."
         if queue.other_reader:
             done.detail += f" {'Accepted' if is_accepted else 'Stopped for'} another reader: {queue.other_reader}"
 
@@ -225,7 +225,7 @@ def _stop_collecting(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
         with _audit_queue(actor, "collecting.stop", rule.broker, (vhost, name), None) as done:
             suspend_collecting(rule.broker_id, vhost, name)
             CollectedQueue.objects.filter(broker=rule.broker, vhost=vhost, queue=name).delete()
-            done.detail = f"Stopped collecting, with {format_message_count(count)} in the archive."
+            done.detail = f"Stopped, with {format_message_count(count)} in the archive."
     return list(counts)
 
 

@@ -28,7 +28,7 @@ def preview_shorter_retention(row: CollectedQueue, ttl_ms: int) -> Preview:
         "Shorten retention",
         losses=(Loss(row.broker.name, row.vhost, row.queue, messages.count(), detail=detail, kind="archive"),),
         typed=row.queue,
-        notes=(f"Each message expires {period} after it was collected. Warren deletes expired messages every hour.",),
+        notes=(f"Each message expires {period} after it was archived. Warren deletes expired messages every hour.",),
         undo="You cannot undo this.",
     )
 

@@ -34,7 +34,7 @@ def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int,
             with transaction.atomic():
                 done.hand_over_to_background_job(scanning.start_scan(broker, vhost, queue, limit, actor.who))
         except BusyError:
-            done.detail = "A scan of this queue was already in progress."
+            done.detail = "A peek at this queue was already in progress."
 
 
 def cancel_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:

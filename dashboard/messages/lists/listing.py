@@ -160,7 +160,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
     build_metric_column(
         "letters",
         "Messages",
-        "Ready, unacked and collected messages",
+        "Ready and unacked messages, and those that following moved to the archive",
         _render_message_count_cell,
         measure="total",
         with_collected=True,

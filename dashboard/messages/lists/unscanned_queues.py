@@ -49,14 +49,14 @@ class Gap(StrEnum):
 
 
 _REASONS: Final = {
-    Gap.NOT_SCANNED: "Not scanned",
-    Gap.NEWER: "Newer than the scan",
-    Gap.PARTIAL: "Beyond the end of a partial scan",
+    Gap.NOT_SCANNED: "No peek yet",
+    Gap.NEWER: "Newer than the last peek",
+    Gap.PARTIAL: "Beyond the end of the last peek",
     Gap.UNACKED: "Held by consumers",
     Gap.UPDATING: "Being updated for new settings or a new version",
     Gap.NO_PERMISSION: "Requires the permission to peek",
     Gap.UNKNOWN: "Warren has no current message count",
-    Gap.ARCHIVING: "Being stored in Warren",
+    Gap.ARCHIVING: "Moving to the archive",
 }
 
 
@@ -110,9 +110,9 @@ class QueueCoverage:
         if self.is_archive and self.gap is Gap.PARTIAL:
             return "Damaged, or encrypted with a missing key"
         if self.gap in {Gap.NOT_SCANNED, Gap.NEWER} and self.transfer.error:
-            return "Collecting has stopped"
+            return "Following has stopped"
         if self.gap is Gap.NOT_SCANNED and self.remedy is not Remedy.SCAN:
-            return "Too many messages for a scan"
+            return "Too many messages for a peek"
         return _REASONS[self.gap] if self.gap else ""
 
     @property

@@ -109,8 +109,8 @@ def _find_other_collector(broker: Broker, vhost: str, name: str) -> Obstacle | N
         theirs = load_broker_facts(BrokerFacts, row.broker, clock.now_ms()).cluster
         if ours and theirs and is_same_cluster(ours, theirs):
             return Obstacle(
-                f"Warren already collects this queue on {row.broker.name}, which is the same cluster.",
-                "Stop collecting it there first.",
+                f"Warren already moves this queue’s messages on {row.broker.name}, which is the same cluster.",
+                "Stop following it there first.",
             )
     return None
 

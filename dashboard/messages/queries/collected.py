@@ -26,7 +26,7 @@ def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> s
     count = count_collected(broker_id, vhost, queue)
     if not count:
         return ""
-    return f"Warren collects this queue. Not included: {format_message_count(count)} in Warren's archive. {advice}"
+    return f"Warren follows this queue. Not included: {format_message_count(count)} in Warren's archive. {advice}"
 
 
 def get_current_scans() -> QuerySet[Scan]:

@@ -74,7 +74,7 @@ def get_failure_group_or_404(rights: Rights, broker: Broker, vhost: str, queue: 
     require_permission(rights, Permission.PEEK, broker, vhost)
     group = broker.failure_groups.filter(vhost=vhost, queue=queue, key=key).first()
     if group is None:
-        raise Http404("This failure group does not exist. Scan the queue to see its current groups.")
+        raise Http404("This failure group does not exist. Peek at the queue to see its current groups.")
     return group
 
 

@@ -35,15 +35,15 @@ from dashboard.messages.queries.selected import build_query_params_for_action
 class ActionButton(NamedTuple):
     label: str
     page: str
-    icon: str = ""
+    icon: str
     css: str = ""
 
 
 _REPLAY: Final = ActionButton("Replay", "pages:replay_selection", "replay")
 _ARCHIVE: Final = ActionButton("Archive", "pages:archive_selection", "inbox")
-_PUT_BACK: Final = ActionButton("Put back", "pages:archived_put_back")
+_PUT_BACK: Final = ActionButton("Put back", "pages:archived_put_back", "rollback")
 _EXPORT: Final = ActionButton("Export", "pages:scan_export", "down")
-_DELETE: Final = ActionButton("Delete", "pages:delete_selection", css="btn--danger")
+_DELETE: Final = ActionButton("Delete", "pages:delete_selection", "trash", css="btn--danger")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +76,10 @@ class AllowedActions:
         if self.can_delete:
             buttons.append(_DELETE._replace(page="pages:archived_delete") if self.is_archive else _DELETE)
         return buttons
+
+    @property
+    def other_buttons(self) -> list[ActionButton]:
+        return [button for button in self.buttons if button is not _REPLAY]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +142,7 @@ def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, ro
 def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Content) -> MessageView:
     count = message.delivery_count
     detail = "no delivery count" if count is None else f"delivery count {count}"
-    end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Scanned by", scan.by_whom or "Warren", detail)
+    end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Peeked at by", scan.by_whom or "Warren", detail)
     note = ""
     if message.archive_id and (
         row := ArchivedMessage.objects.defer("plain_body", "plain_properties").filter(pk=message.archive_id).first()
@@ -154,5 +158,5 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
     if not message.is_body_truncated:
         return view
     if not scan.is_archive:
-        note = "The scan stores only the start of this body. Downloading the message reads the queue again."
+        note = "Warren stores only the start of this body. Downloading the message reads the queue again."
     return replace(view, size=formats.format_size(message.size), note=note, download="")

@@ -114,7 +114,7 @@ def _get_archive_status(broker: Broker, vhost: str, queue: str) -> ScanStatus:
     is_current = update_archive_scan(archive)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=True)
     if scan is not None and is_outdated(scan):
-        return ScanStatus(progress=ScanProgress(None, "Updating the scan…"), is_archive=True)
+        return ScanStatus(progress=ScanProgress(None, "Updating the groups…"), is_archive=True)
     indexed = scan.count if scan else 0
     if is_current or indexed >= archive.size:
         return ScanStatus(scan, is_archive=True)
@@ -140,17 +140,17 @@ def get_scan_progress(job: Job) -> ScanProgress:
         job.state == JobState.QUEUED
         and clock.now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS
     ):
-        return ScanProgress(job, "The scan can’t start because no jobs worker is running.")
+        return ScanProgress(job, "The peek can’t start because no jobs worker is running.")
     if job.asked == JobRequest.CANCEL:
-        return ScanProgress(job, "Canceling the scan…")
+        return ScanProgress(job, "Canceling the peek…")
     if "total" in counts and counts["analyzed"] == counts["total"]:
         return ScanProgress(job, "Finding variants and key fields…")
     if counts.get("total"):
-        verb = "Updating the scan" if is_update else "Grouping messages"
+        verb = "Updating the groups" if is_update else "Grouping messages"
         text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
         return ScanProgress(job, text, 100 * counts["analyzed"] // counts["total"])
     if is_update:
-        return ScanProgress(job, "Updating the scan…")
+        return ScanProgress(job, "Updating the groups…")
     if counts.get("read"):
         return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
-    return ScanProgress(job, "Starting the scan…")
+    return ScanProgress(job, "Starting the peek…")

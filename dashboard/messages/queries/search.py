@@ -40,7 +40,7 @@ LABELS: Final = {
     "archived": "Archived",
     "deleted": "Deleted",
     "put_back": "Put back",
-    "gone": "Missing from a rescan",
+    "gone": "Missing from a later peek",
 }
 _GONE: Final = "It expired, was consumed or purged, or a consumer was holding it."
 _PREVIEW_FIELDS: Final = 4

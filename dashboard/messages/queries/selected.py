@@ -72,7 +72,7 @@ class ScanSelection:
         if self.scan.is_archive:
             return [("Archived from", self.scan.queue), *self.filters]
         scanned = formats.format_time_with_seconds(self.selected.scanned_ms, now_ms=clock.now_ms())
-        return [("Queue", self.scan.queue), *self.filters, ("Scanned", scanned)]
+        return [("Queue", self.scan.queue), *self.filters, ("As of", scanned)]
 
     def find_only_listener(self) -> str:
         """Return the listener in which all selected messages failed, or ""."""

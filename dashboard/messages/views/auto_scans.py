@@ -82,9 +82,9 @@ def add_rule(request: HttpRequest) -> HttpResponse:
         return _render_choice(request, rule, rule.mode, str(error))
     shared = [one.key for one in change.checked if one.other_reader and one.key not in values["accepted_queues"]]
     if shared and rule.mode == FollowMode.COLLECT:
-        warning = f"Saved the rule, but another reader stops collecting for {_name_queues(shared)}."
+        warning = f"Saved, but another reader stops Warren from following {_name_queues(shared)}."
         if rule.only_queue:
-            remedy = "To collect anyway, select “Collect despite other readers”."
+            remedy = "To continue anyway, select “Move messages despite other readers”."
             return _render_choice(request, rule, rule.mode, f"{warning} {remedy}")
         messages.warning(request, warning)
     else:
@@ -190,14 +190,14 @@ def _describe_stopping(rule: AutoScanRule) -> dict[str, int]:
 def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[QueuePreview]) -> None:
     blocked = {one.key: obstacle for one in checked if (obstacle := one.get_verdict(rule.mode).obstacle)}
     if working := [one.key for one in checked if one.key not in blocked]:
-        verb = "Collecting" if rule.mode == FollowMode.COLLECT else "Enabled automatic scans for"
-        messages.success(request, f"{verb} {_name_queues(working)}.")
+        place = "move to the archive" if rule.mode == FollowMode.COLLECT else "stay in RabbitMQ"
+        messages.success(request, f"Following {_name_queues(working)}. Messages {place}.")
     elif not blocked:
-        messages.success(request, "Saved the rule.")
+        messages.success(request, "Saved.")
     if blocked:
         obstacles = {(one.reason, one.remedy) for one in blocked.values()}
         why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
-        messages.warning(request, f"Saved the rule, but Warren can’t scan {_name_queues(list(blocked))}. {why}")
+        messages.warning(request, f"Saved, but Warren can’t follow {_name_queues(list(blocked))}. {why}")
     patterns = escape_glob(rule.broker.name), rule.vhost, rule.selection
     if not checked and (warning := PatternCheck().find_warning("queue", *patterns, entry="rule")):
         messages.warning(request, warning)
@@ -207,8 +207,8 @@ def _finish_stopping(request: HttpRequest, broker: Broker, stopped: list[QueueKe
     if not stopped:
         return redirect(_get_next_url(request))
     result = acting.put_back_queues(get_request_actor(request), broker, stopped if "put_back" in request.POST else ())
-    fate = "The messages are being put back." if result.jobs else "Collected messages stay in the archive."
-    messages.success(request, f"Stopped collecting {_name_queues(stopped)}. {fate}")
+    fate = "The messages are being put back." if result.jobs else "Earlier messages stay in the archive."
+    messages.success(request, f"New messages in {_name_queues(stopped)} stay in RabbitMQ. {fate}")
     for error in result.errors:
         messages.warning(request, error)
     if len(result.jobs) == 1:

@@ -163,17 +163,17 @@ def _load_message_from_queue_scan(request: HttpRequest, broker: Broker) -> Origi
     Raises ScanUnavailableError if the scan can't be read, and ActionRefusedError if the message can't be edited.
     """
     if find_latest_scan(broker.pk, read_param(request.GET, "vhost"), read_param(request.GET, "name")) is None:
-        raise ActionRefusedError("Editing requires a current scan. Scan the queue, then edit the message.")
+        raise ActionRefusedError("Editing requires a current copy. Peek at the queue under Dead letters first.")
     found = find_selected_messages(get_request_rights(request), broker, request.GET)
     message = find_message(found.scan, request.GET.get("digest", ""))
     if message is None:
         raise ActionRefusedError(
-            "This message is not in the queue’s last scan. Rescan the queue, then edit the message."
+            "Warren has no copy of this message. Peek again under Dead letters, then edit the message."
         )
     if not found.selected.count:
         raise ActionRefusedError("This message was already replayed, archived or deleted.")
     if message.is_body_truncated:
-        raise ActionRefusedError("This message is too large to be stored in a scan. Archive it, then edit it there.")
+        raise ActionRefusedError("This message is too large for Warren to keep a copy. Archive it, then edit it there.")
     record_scan_view_in_audit_log(get_request_actor(request), found.scan)
     return OriginalMessage(found.scan.vhost, found.scan.queue, message.digest, message.raw)
 

@@ -240,7 +240,7 @@ def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     if request.method == "GET":
         return render(request, "messages/discard_scan.html", build_scan_context(broker, vhost, name, status))
     acting.discard_scan(get_request_actor(request), broker, vhost, name, is_archive=status.is_archive)
-    messages.success(request, "Discarded the scan.")
+    messages.success(request, "Discarded the copies.")
     return redirect(get_dialog_parent_url(request) or build_dead_letters_url(broker.pk, vhost, name))
 
 

@@ -39,7 +39,7 @@ def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterat
     counts = load_collected_counts(broker) if queues else {}
     if kept := {name: count for (vhost, name), count in counts.items() if count and (vhost, name) in queues}:
         yield (
-            f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it collected from "
+            f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it archived from "
             f"{format_name_list(sorted(kept))}. Delete collected messages under Dead letters."
         )
 
@@ -75,7 +75,7 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
             f"{format_count_with_noun(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
         )
     if kind == "policy" and is_limit_policy(values["name"]):
-        yield "If this restores the queue’s delivery limit, automatic scans stop, and collecting can stop too."
+        yield "If this restores the queue’s delivery limit, Warren may have to stop following the queue."
     if kind == "exchange" and is_replay_exchange(values["name"]):
         yield "If a consumer retries a replayed message through this exchange, the retry can be lost."
     if kind == "shovel":

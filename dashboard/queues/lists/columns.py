@@ -244,8 +244,8 @@ _ALL: tuple[QueueColumn, ...] = (
     ),
     QueueColumn(
         key="collected_count",
-        head="Collected",
-        says="Dead letters that Warren collected from the queue and still holds",
+        head="Archived",
+        says="Dead letters that following moved to the archive, and that are still there",
         order=build_metric_sort_function("collected"),
         falls=True,
         cell=lambda line: Cell(text="") if line.collected is None else render_count_cell(line, "collected"),

@@ -40,7 +40,9 @@ class QueuesQuery(ListQuery):
     has_messages: bool = declare_boolean_filter(
         "Only queues with ready or collected messages.",
         "With or without messages",
-        QuickFilter(True, "With messages", "Show all queues that have ready or collected messages."),
+        QuickFilter(
+            True, "With messages", "Show all queues that have ready messages, or are followed and have archived ones."
+        ),
     )
     no_consumers: bool = declare_boolean_filter("Only queues without consumers.", "With or without consumers")
     lacks_consumer: bool = declare_boolean_filter(

@@ -204,7 +204,7 @@ def _describe_dead_letter_queue(detail: QueueDetail, signs: ConsumerStateMetrics
     count = f"{format_quantity(signs.ready, 'message')} waiting." if signs.ready > 0 else "No messages waiting."
     if around.collected >= 0:
         rest = f", {formats.format_count(signs.ready)} still in RabbitMQ" if signs.ready > 0 else ""
-        count = f"{format_quantity(around.collected, 'message')} collected in Warren{rest}."
+        count = f"{format_quantity(around.collected, 'message')} in the archive{rest}."
     if not detail.dead_letter_sources and detail.dead_letter_override:
         return f"{count} A member marked this queue as a dead-letter queue."
     if not detail.dead_letter_sources:

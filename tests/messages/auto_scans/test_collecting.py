@@ -299,7 +299,7 @@ def test_a_cluster_that_was_added_twice_is_collected_once(broker, site):
     site.broker = register_test_broker(site.server, "again")
     site.poll()
     site.broker.refresh_from_db()
-    with pytest.raises(ActionRefusedError, match="already collects this queue on shop"):
+    with pytest.raises(ActionRefusedError, match="already moves this queue’s messages on shop"):
         confirm_collecting(site.broker, site.vhost, QUEUE)
 
 

@@ -53,7 +53,7 @@ def test_one_button_finds_the_cause_in_a_queue_that_the_default_rule_skips(site,
     page = page.press("Find the cause")
     if (4, 0) <= site.server.release < (4, 3):
         assert "counts toward the delivery limit" in page.text
-        page.press("Scan 3 messages")
+        page.press("Peek at 3 messages")
     run_scan_jobs()
     page = Page.open(admin, problem_url)
     assert "gateway timed out" in page.text

@@ -41,19 +41,25 @@ def list_policies(site):
 @pytest.mark.gate
 def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
     dialog = open_dialog(site, admin, mode="collect")
-    for text in "3 in RabbitMQ", "only copy", "encryption key", "will read 0", "until you replay or delete it":
+    for text in (
+        "3 in RabbitMQ",
+        "only copy",
+        "encryption key",
+        "will read a depth of 0",
+        "until you replay or delete it",
+    ):
         assert text in dialog.text
-    assert "If you lose its disk, you lose what was collected since the last backup." in dialog.text
+    assert "If you lose its disk, you lose what was moved since the last backup." in dialog.text
     assert not list_policies(site)
-    assert f"Collecting {QUEUE}." in dialog.press("Start collecting", collect_policy="on").text
+    assert f"Following {QUEUE}. Messages move" in dialog.press("Start moving messages", collect_policy="on").text
     assert Job.objects.get().kind == "collect"
     collect_now(site.broker)
     assert site.count(QUEUE) == (0, 0)
     assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
 
     dialog = open_dialog(site, admin, mode="scan")
-    assert "Put back 3 collected messages" in dialog.text
-    dialog.press("Stop collecting", put_back="on")
+    assert "Put back 3 archived messages" in dialog.text
+    dialog.press("Stop moving messages", put_back="on")
     assert not is_collected(site.broker.pk, site.vhost, QUEUE)
     run_job_inline(Job.objects.get(kind="replay"))
     site.assert_intact(QUEUE)
@@ -66,11 +72,11 @@ def test_scans_are_called_enabled_only_if_they_run(broker, site, admin):
     site.declare("capped.dlq", 1, "quorum", **{"x-delivery-limit": 3})
     dialog = open_dialog(site, admin, "capped.dlq")
     assert ("Before RabbitMQ 4.3" in dialog.text) == (broker.release < (4, 3))
-    page = dialog.press("Save rule")
-    assert "can’t scan capped.dlq" in page.text
+    page = dialog.press("Save")
+    assert "can’t follow capped.dlq" in page.text
     assert "Enabled" not in page.text
     options = {"raise_delivery_counts": "on"} if broker.release < (4, 3) else {}
-    assert "Enabled automatic scans" in open_dialog(site, admin).press("Enable scans", scan_policy="on", **options).text
+    assert "stay in RabbitMQ" in open_dialog(site, admin).press("Follow", scan_policy="on", **options).text
     site.poll()
     site.run_due_scans()
     assert (site.count_scanned(QUEUE), site.count_scanned("capped.dlq")) == (3, None)
@@ -84,13 +90,13 @@ def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
     site.declare("later.dlq", 2)
     site.declare("expiring.dlq", 1, **{"x-expires": 600_000})
     site.poll()
-    dialog.press("Start collecting", collect_policy="on", mode="collect")
+    dialog.press("Start moving messages", collect_policy="on", mode="collect")
     collect_now(site.broker)
     site.run_due_scans()
     assert (site.count(QUEUE)[0], site.count("later.dlq")[0]) == (0, 2)
     page = Page.open(client_of(admin), "/settings/messages")
     assert "1 queue waiting for confirmation" in page.text
-    open_dialog(site, admin, "later.dlq").press("Start collecting", collect_policy="on")
+    open_dialog(site, admin, "later.dlq").press("Start moving messages", collect_policy="on")
     collect_now(site.broker)
     assert site.count("later.dlq")[0] == 0
 
@@ -103,7 +109,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
     api, settings = make_api_client(admin), "/settings/messages"
     form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
     dialog = form.press("Continue", vhost=site.vhost, include="a[,]b.dlq, a*, orders*", exclude="audit.*")
-    dialog.press("Start collecting", collect_policy="on", mode="collect")
+    dialog.press("Start moving messages", collect_policy="on", mode="collect")
     [rule] = api.get(RULES)["items"]
     assert (rule["queue"], rule["include"], rule["exclude"]) == ("", ["a*", "a,b.dlq", "orders*"], ["audit.*"])
     same = {"broker_id": site.broker.pk, "vhost": site.vhost, "include": rule["include"][::-1], "exclude": "audit.*"}
@@ -116,7 +122,7 @@ def test_an_excluded_queue_is_never_collected(site, admin):
     assert site.count_scanned("audit.dlq") is None
     assert "Except audit.*" in Page.open(client_of(admin), settings).text
     second = form.press("Continue", vhost=site.vhost, exclude="orders*")
-    assert f"Another rule still collects {QUEUE}" in second.text
+    assert f"Another pattern still moves the messages of {QUEUE}" in second.text
 
 
 @pytest.mark.slow
@@ -160,9 +166,9 @@ def test_without_the_policymaker_tag_the_dialog_shows_the_command(broker, site, 
         dialog = open_dialog(site, admin, mode="collect")
         if broker.release >= (4, 3):
             assert "rabbitmqctl set_policy" in dialog.text
-            assert "Start collecting" not in dialog.text
+            assert "Start moving messages" not in dialog.text
         else:
-            dialog.press("Start collecting", collect_policy="on")
+            dialog.press("Start moving messages", collect_policy="on")
             collect_now(site.broker)
             assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
     finally:

@@ -150,10 +150,12 @@ def test_a_shovel_whose_target_is_down_keeps_its_messages(broker, site, refusing
     admin = make_user("maya", Role.ADMINISTRATOR)
     dialog = open_dialog(site, admin, QUEUE)
     assert "The shovel to-central is configured to read the queue." in dialog.text
-    assert "To collect anyway" in dialog.press("Start collecting", collect_policy="on").text
+    assert "To continue anyway" in dialog.press("Start moving messages", collect_policy="on").text
     assert offer(site, 1) == 51
     dialog.press(
-        "Start collecting", collect_policy="on", accepted_queues=dialog.fields("Start collecting")["collect_queues"]
+        "Start moving messages",
+        collect_policy="on",
+        accepted_queues=dialog.fields("Start moving messages")["collect_queues"],
     )
     assert offer(site, 1) == 0
     assert "Accepted another reader" in AuditEntry.objects.filter(action="collecting.start").latest("pk").detail

@@ -32,7 +32,7 @@ def block_queue(shop: Broker) -> None:
 
 def test_the_page_adds_and_deletes_rules_and_explains_blocked_queues(shop):
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
-    assert "Automatic scans are disabled" in admin.get(PAGE).text
+    assert "No queues are followed" in admin.get(PAGE).text
     assert admin.post(f"{DIALOGS}/add", {"broker": "x"}).status_code == 422
     assert admin.post(f"{DIALOGS}/add", {"broker": shop.pk, "vhost": "e*"}).status_code == 302
     rule = AutoScanRule.objects.get(vhost="e*", queue="*")
@@ -77,7 +77,7 @@ def test_the_status_line_shows_each_state(shop, rf):
         template = Template("{% load auto_scans %}{% auto_scan_status broker 'eu' '<b>.dlq' %}")
         return template.render(Context({"request": request, "broker": shop}))
 
-    assert "An administrator can enable" in render()
+    assert "An administrator can change that" in render()
     assert f"{DIALOGS}/add?broker={shop.pk}&amp;vhost=eu" in render(Role.ADMINISTRATOR)
     shop.auto_scan_rules.create()
     assert "hasn’t checked yet" in render()

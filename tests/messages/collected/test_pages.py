@@ -83,12 +83,12 @@ def test_pages_count_collected_messages(site: Site) -> None:
     assert "7 messages in 1 dead-letter queue" in site.open("broker_dead_letters").text
     assert site.client.get("/").context["live"][f"b.{site.broker.pk}.dead"].text == "7"
     assert "Dead letters 7" in site.open("queue", name="work").text
-    assert "7 messages collected in Warren" in site.open("queue").text
+    assert "7 messages in the archive" in site.open("queue").text
     assert "Has dead letters" in site.open("broker_queues").text
     for name, count in (("has_messages", 1), ("has_backlog", 0)):
         assert len(site.client.get(f"/api/v1/brokers/{site.broker.pk}/queues?{name}=true").json()["items"]) == count
     for operation in ("queue.purge", "queue.delete"):
-        assert "Warren keeps the 7 messages that it collected" in site.open("operation", operation).text
+        assert "Warren keeps the 7 messages that it archived" in site.open("operation", operation).text
 
 
 def test_released_depths_count_only_rabbitmq(site: Site) -> None:
@@ -105,7 +105,7 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     site.poll()
     key = scan_queue(site.broker, site.shop.vhost).groups.get(count=5).group.key
     site.collect()
-    assert "7 messages collected" in site.open("dead_letter_queue").text
+    assert "7 messages archived" in site.open("dead_letter_queue").text
     assert "Replay 5…" in site.open("failure_group", group=key).links
     tab = site.open("messages")
     assert "empty" not in tab.text
@@ -113,7 +113,7 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     assert "ORD-6" in site.open("queue").press("Peek at messages").text
     overview = site.open("broker_dead_letters")
     assert "7 messages in 2 groups" in overview.text
-    assert "not scanned" not in overview.text
+    assert "not grouped" not in overview.text
     assert "Archived from" in site.open("replay_selection").text
     site.open("broker_message_search", q="ORD-3").follow("Replay group…").press("Replay 5 messages")
     run_replay_job()
@@ -131,7 +131,7 @@ def test_viewer_sees_only_the_count(site: Site) -> None:
     site.collect()
     site.client = signed_in(make_user(None, Role.VIEWER))
     text = site.open("dead_letter_queue").text
-    assert "7 collected messages" in text
+    assert "7 archived messages" in text
     assert "Timeout" not in text
 
 
@@ -140,8 +140,8 @@ def test_messages_left_in_rabbitmq_stay_reachable(site: Site) -> None:
     CollectedQueue.objects.update(reason="The archive is full.")
     publish_failures(site.shop, [("Deadlock", {"order": "ORD-99"})] * 2)
     site.poll()
-    assert "Collecting has stopped" in site.open("broker_message_search", q="ORD-99").text
-    page = site.open("dead_letter_queue").follow("2 more messages").press("Scan 2 messages")
+    assert "Following has stopped" in site.open("broker_message_search", q="ORD-99").text
+    page = site.open("dead_letter_queue").follow("2 more messages").press("Peek at 2 messages")
     run_scan_jobs()
     assert "ORD-99" in Page.open(site.client, page.address).follow("Deadlock").text
 
@@ -163,9 +163,9 @@ def test_scripts_are_told_where_the_messages_are(site: Site, capsys) -> None:
 
 def test_search_offers_what_covers_the_queue(site: Site) -> None:
     site.poll()
-    assert site.open("broker_message_search", q="ORD-3").fields("Scan")["next"].endswith("ORD-3")
+    assert site.open("broker_message_search", q="ORD-3").fields("Peek")["next"].endswith("ORD-3")
     site.poll(message_bytes=1e9)
-    assert "Collect in Warren…" in site.open("broker_message_search", q="ORD-3").links
+    assert "Follow…" in site.open("broker_message_search", q="ORD-3").links
     site.client = signed_in(make_user(None, (Role.ADMINISTRATOR, site.broker)))
     page = site.open("broker_message_search", q="ORD-3").follow("Move to archive…").press("Move to archive")
     assert "storing and indexing 7 more messages" in page.text

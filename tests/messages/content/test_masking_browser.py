@@ -47,7 +47,7 @@ def test_protobuf_field_is_masked_and_revealed(
 
     wait_for_dead_letter_queue(page, url)
     page.goto(url)
-    page.get_by_role("button", name="Scan 1 message").click()
+    page.get_by_role("button", name="Peek at 1 message").click()
     page.get_by_role("link", name="UnknownCustomerException").first.click()
     pane = page.locator("#samples .message")
     expect(pane).to_contain_text("Protobuf (shop.Order)")

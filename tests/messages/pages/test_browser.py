@@ -107,7 +107,7 @@ def test_editor_keeps_the_bytes_that_were_not_edited(
     sign_in_page(page, dashboard_server)
     wait_for_dead_letter_queue(page, address)
     page.goto(address)
-    page.get_by_role("button", name="Scan 1 message").click()
+    page.get_by_role("button", name="Peek at 1 message").click()
     page.locator(".groups tbody tr").get_by_role("link").first.click()
     page.get_by_role("link", name="Edit and replay…").click()
     dialog = page.get_by_role("dialog")

@@ -40,7 +40,7 @@ def test_opening_the_page_reads_no_messages(here: Broker, vhost: str, shop: Shop
     page = read_html(client_of(make_user("a", Role.ADMINISTRATOR)).get(build_queue_url(here, vhost)))
     assert "10 messages" in page
     assert "Peeking sets the “redelivered” flag and leaves the messages in the queue." in page
-    assert "Scan 10 messages" in page
+    assert "Peek at 10 messages" in page
     assert "ProviderTimeout" not in page
     assert not shop.take("dead")[-1][0].redelivered
 

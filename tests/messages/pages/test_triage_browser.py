@@ -50,7 +50,7 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
     queue_url = f"{shop_dashboard.url}/brokers/1/dead-letters/queue?vhost={vhost}&name=dead"
     wait_for_dead_letter_queue(page, queue_url)
     page.goto(queue_url)
-    page.get_by_role("button", name="Scan 20,000 messages").click()
+    page.get_by_role("button", name="Peek at 20,000 messages").click()
     expect(page.locator(".groups tbody tr")).to_have_count(8, timeout=scale_timeout(JOB_MS))
 
     with unreadable(shop):

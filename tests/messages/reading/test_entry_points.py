@@ -43,7 +43,7 @@ def test_pages_and_the_api_agree(incident):
     assert "A temporary policy raises" in predicted["plan"]["detail"]
     assert predicted["plan"]["title"] in page.text
     assert "allow_policy" in incident.post(f"{incident.api_url}/scan", allow_policy=False).json()["detail"]
-    page.press(f"Scan {COUNT} messages")
+    page.press(f"Peek at {COUNT} messages")
     run_scan_jobs()
     assert incident.count_scanned("dead") == COUNT
 

@@ -51,5 +51,5 @@ def test_prediction_is_close_to_the_read(production_broker, production_vhost, ki
     sys.stdout.write(f"{kind}, {header_size} B of headers: predicted {plan['predicted']:,}, read {read:,}\n")
     assert (plan["complete"], read < count) == (False, True)
     assert plan["predicted"] == pytest.approx(read, rel=0.2)
-    assert "Collect in Warren… Move to archive… Scan about" in text
+    assert "Follow… Move to archive… Peek at about" in text
     assert "reads all" not in text

@@ -124,7 +124,7 @@ def test_quorum_queue_is_previewed_from_a_scan(watched_broker, vhost, quorum_sho
     assert unread.button == "Replay up to 6 messages"
     assert (reads, AuditEntry.objects.count()) == ([], 0)
 
-    assert "Starting the scan" in unread.submit(do="scan").text
+    assert "Starting the peek" in unread.submit(do="scan").text
     run_job()
     reads.clear()
     quorum_shop.channel.basic_publish("", "dead", b"later", build_properties(1))

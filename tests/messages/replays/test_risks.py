@@ -169,8 +169,8 @@ def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, 
     detector = get_detectors()["stored_messages"]
     (finding,) = run_detector(detector, watched_broker).findings
     rule = Page.open(admin, finding.links[0][1])
-    assert "Nothing was changed" in rule.press("Start collecting").text
-    rule.press("Start collecting", accept_amqp10="on")
+    assert "Nothing was changed" in rule.press("Start moving messages").text
+    rule.press("Start moving messages", accept_amqp10="on")
     assert not run_detector(detector, watched_broker).findings
 
 

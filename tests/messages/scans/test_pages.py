@@ -42,11 +42,11 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
     shop.take("dead")
     fill_with_failures(shop, 200)
     page = build_queue_url(here, vhost)
-    assert "Scan 200 messages" in fetch_page_text(admin, page)
+    assert "Peek at 200 messages" in fetch_page_text(admin, page)
     for _ in range(2):
         assert admin.post(page.replace("/queue?", "/scan?")).status_code == 302
-    assert "Starting the scan" in fetch_page_text(admin, page)
-    assert [job.detail for job in run_scan_jobs()] == ["Scanned 200 messages."]
+    assert "Starting the peek" in fetch_page_text(admin, page)
+    assert [job.detail for job in run_scan_jobs()] == ["Grouped 200 messages."]
     assert admin.get(page.replace("/queue?", "/scan/progress?"))["HX-Refresh"] == "true"
     assert len(shop.take("dead")) == 200
     Broker.objects.update(management_url="http://127.0.0.1:1")
@@ -116,7 +116,7 @@ def test_notes_are_kept_after_a_scan_is_discarded(here: Broker, vhost: str, shop
 
     admin.post(build_queue_url(here, vhost).replace("/queue?", "/scan/discard?"))
     page = fetch_page_text(admin, url)
-    assert "No current scan" in page
+    assert "No recent peek" in page
     assert "Note from maya Ask the provider <b>" in page
     assert "no answer for order" not in page
 
@@ -132,7 +132,7 @@ def test_purge_discards_the_scan(here: Broker, vhost: str, shop: Shop, admin: Cl
 def test_partial_scan_shows_how_many_messages_it_covers(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
     scan_queue(here, vhost, limit=4)
     for url in (build_queue_url(here, vhost), find_group_url("CardRefused")):
-        assert "covers only the first 4 of 9 messages. The scan was limited to 4" in fetch_page_text(admin, url)
+        assert "cover only the first 4 of 9 messages. The peek was limited to 4" in fetch_page_text(admin, url)
 
 
 @pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR])
@@ -153,5 +153,5 @@ def test_group_list_offers_a_rescan_if_the_queue_has_grown(here: Broker, vhost: 
     run_scan_jobs()
     append_snapshot(here, {Kind.QUEUE: [build_dead_letter_queue(vhost, "dead", ("work",), ready=830)]})
     page = fetch_page_text(admin, "/failure-groups")
-    assert "630 messages were not scanned. Scanned 200" in page
-    assert "630 Rescan" in page
+    assert "630 messages were not grouped. Grouped 200" in page
+    assert "630 Peek again" in page

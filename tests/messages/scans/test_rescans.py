@@ -82,14 +82,14 @@ def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, mon
 
     def stop_and_write(*arguments):
         page = Page.open(admin, build_queue_url(here, vhost))
-        page.follow("Discard scan…").press("Discard scan") if is_discarded else page.press("Cancel")
+        page.follow("Discard copies…").press("Discard copies") if is_discarded else page.press("Cancel")
         write_entries(*arguments)
 
     with monkeypatch.context() as patch:
         patch.setattr(analysis, "write_entries", stop_and_write)
         patch.setattr("brokers.jobs.running_job.SYNC_S", 0)
         job = run_job_inline(start_scan(here, vhost, "dead", 100, "maya"))
-    assert job.detail == ("The scan was discarded." if is_discarded else "The job was canceled.")
+    assert job.detail == ("The copies were discarded." if is_discarded else "The job was canceled.")
     assert [len(list(iter_scanned_messages(scan))) for scan in Scan.objects.all()] == ([] if is_discarded else [9])
     assert scan_queue(here, vhost).count == 10
 
@@ -134,6 +134,6 @@ def test_scan_stored_by_1_0_is_analyzed_again_without_reading_the_queue(here, vh
     replay(here, vhost, target=Target("nowhere"), first=1)
     Scan.objects.update(version="1.2.", revision=0, removed=b"\x80\0", removals_state="0" * 32)
     shop.take("dead")
-    assert "Updating the scan" in Page.open(admin, build_queue_url(here, vhost)).text
+    assert "Updating the groups" in Page.open(admin, build_queue_url(here, vhost)).text
     run_scan_jobs()
     assert select_messages(Scan.objects.get(), Selection(query="order:*"), scan.pk).count == 8

@@ -157,7 +157,7 @@ def test_search_says_what_it_left_out_and_offers_a_scan(here, vhost, shop, admin
     assert "1 message was not searched." in in_queue.text
     page = Page.open(admin, "/dead-letters/search", q="991234")
     assert "6 messages were not searched." in page.text
-    assert "Scanning…" in page.press("Rescan").text
+    assert "Peeking…" in page.press("Peek again").text
     run_scan_jobs()
     assert "order_id ORD-991234" in Page.open(admin, page.address).text
 

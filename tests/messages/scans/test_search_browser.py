@@ -25,7 +25,7 @@ def test_user_finds_an_unscanned_message_and_exports_its_variant(shop_dashboard,
     page.get_by_role("combobox", name="Search or run").fill("order 991234")
     page.get_by_role("option", name="Search failed messages for “order 991234”").click()
     page.wait_for_url("**/search?*")
-    scan = page.get_by_role("row").filter(has_text=vhost).get_by_role("button", name="Scan dead")
+    scan = page.get_by_role("row").filter(has_text=vhost).get_by_role("button", name="Peek at dead")
     wait_until(lambda: page.reload() and scan.count(), 60, "a poll has counted the messages")
     scan.click()
     expect(page.get_by_role("link", name="order 991234")).to_be_visible()

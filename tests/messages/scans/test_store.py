@@ -110,12 +110,12 @@ def test_interrupted_scan_does_not_read_the_queue_twice(
     worker.run_job(job.pk, lease, ending)
     assert store.find_latest_scan(here.pk, vhost, "dead") is None
     shop.take("dead")
-    assert run_job_inline(job).detail == "Scanned 9 messages."
+    assert run_job_inline(job).detail == "Grouped 9 messages."
 
     restored = start_scan(here, vhost, "dead", 100, "maya")
     Job.objects.filter(pk=restored.pk).update(state="paused")
     killed = start_scan(here, vhost, "dead", 100, "maya")
     Job.objects.filter(pk=killed.pk).update(progress={"scan": store.create_scan(here, vhost, "dead", "maya").pk})
-    assert "The scan was interrupted." in run_job_inline(killed).detail
+    assert "The peek was interrupted." in run_job_inline(killed).detail
     delete_old_scans()
     assert Scan.objects.get().count == 9

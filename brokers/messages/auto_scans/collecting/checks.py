@@ -38,20 +38,20 @@ DISK_FULL: Final = Obstacle("Warren’s disk is full.", "Free up disk space.")
 UNREADABLE_KEY: Final = Obstacle(
     "Warren can’t decrypt the messages that it has stored.", "Add the missing key to the key list, and restart Warren."
 )
-CONSUMERS: Final = Obstacle("The queue has consumers.", "Warren collects only while it has none.", ReasonCode.CONSUMERS)
+CONSUMERS: Final = Obstacle("The queue has consumers.", "Following resumes when it has none.", ReasonCode.CONSUMERS)
 POLLED: Final = Obstacle(
     "A client seems to be polling the queue with basic.get.",
-    "Collecting resumes if that client misses its next poll.",
+    "Following resumes if that client misses its next poll.",
     ReasonCode.TEMPORARY,
 )
 UNKNOWN_COLLECTOR: Final = Obstacle(
-    "Another Warren process has a collecting connection to this vhost.",
-    "Collecting resumes when it closes.",
+    "Another Warren process is moving this vhost’s dead letters to its archive.",
+    "Following resumes when it closes.",
     ReasonCode.TEMPORARY,
 )
 RETRY_QUEUE: Final = Obstacle(
     "This is a retry queue: RabbitMQ routes its expired messages to another queue.",
-    "Collect the queue in which the messages end up.",
+    "Follow the queue in which the messages end up.",
 )
 ROUTE_CHANGED: Final = Obstacle(
     "The queue’s dead-letter settings have just changed.", "Wait a moment.", ReasonCode.TEMPORARY
@@ -61,7 +61,7 @@ UNKNOWN_ROUTE: Final = Obstacle(
     "Remove the queue’s own dead-letter exchange.",
 )
 REPLAYING: Final = Obstacle(
-    "A job is using the queue.", "Collecting resumes when the job ends or is canceled.", ReasonCode.REPLAYING
+    "A job is using the queue.", "Following resumes when the job ends or is canceled.", ReasonCode.REPLAYING
 )
 MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.", ReasonCode.MISSING)
 NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES, ReasonCode.TEMPORARY)
@@ -70,7 +70,7 @@ FAILED: Final = Obstacle(
 )
 UNREACHABLE: Final = Obstacle(
     "Warren can’t reach the broker’s management API or its AMQP port.",
-    f"Collecting needs both. {_RETRIES}",
+    f"Following needs both. {_RETRIES}",
     ReasonCode.TEMPORARY,
 )
 LEFTOVER_POLICY: Final = Obstacle("Warren could not remove a peek’s temporary policy.", _RETRIES, ReasonCode.TEMPORARY)
@@ -78,8 +78,8 @@ NOT_DEAD_LETTERS: Final = Obstacle(
     "Warren doesn’t treat this as a dead-letter queue.", "If it is one, mark it as a dead-letter queue."
 )
 INTERRUPTED: Final = Obstacle(
-    f"Collecting was interrupted {MAX_INTERRUPTIONS} times in a row, and could use up the queue’s delivery limit.",
-    "Check the worker’s log, then confirm collecting again.",
+    f"Following was interrupted {MAX_INTERRUPTIONS} times in a row, and could use up the queue’s delivery limit.",
+    "Check the worker’s log, then confirm again.",
 )
 
 
@@ -124,19 +124,19 @@ def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: Queu
     checks = (
         (
             facts.queue_type not in {"classic", "quorum"},
-            "Only classic and quorum queues can be collected.",
+            "Only classic and quorum queues can be followed.",
             "Dead-letter to a classic or quorum queue.",
         ),
         (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
         (facts.auto_delete, "RabbitMQ would auto-delete the queue after a read.", "Declare it without auto-delete."),
         (
             "x-expires" in info.record.declared_arguments or "expires" in policy,
-            "Collecting would keep the queue from expiring.",
+            "Following would keep the queue from expiring.",
             "Remove its expires setting.",
         ),
         (
             "federation-upstream" in policy or "federation-upstream-set" in policy,
-            "Collecting would pull messages from the queue’s federation upstream.",
+            "Following would pull messages from the queue’s federation upstream.",
             "Exclude the queue from the federation policy.",
         ),
     )
@@ -188,7 +188,7 @@ def find_obstacle_in_delivery_limit(info: QueueInfo) -> Obstacle | None:
         return None
     plan = plan_limit_policy(info)
     return Obstacle(
-        f"If Warren were killed while collecting, RabbitMQ could drop messages that exceed the queue’s delivery limit "
+        f"If Warren were killed during a move, RabbitMQ could drop messages that exceed the queue’s delivery limit "
         f"of {facts.delivery_limit}.",
         POLICY_REMEDY if plan.policy else plan.detail,
         ReasonCode.NEEDS_POLICY if plan.policy else ReasonCode.OTHER,

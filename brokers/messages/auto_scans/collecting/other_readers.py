@@ -17,7 +17,7 @@ from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.auto_scans.safety import Obstacle, ReasonCode
 from brokers.messages.facts import QueueInfo
 
-REMEDY: Final = "Collecting stays stopped until an administrator confirms it again."
+REMEDY: Final = "Following stays stopped until an administrator confirms it again."
 CONSUMER: Final = "A consumer subscribed to the queue."
 # After a confirmation, RabbitMQ's statistics may still be adding what happened before it.
 _SETTLES_MS: Final = 12_000
@@ -54,10 +54,10 @@ def find_readers(session: Session, row: CollectedQueue, info: QueueInfo, *, is_i
         named[f"{shovel.vhost}/{shovel.name}"] = f"{who} is configured to read the queue."
     if not is_idle:
         for collector in filter(None, session.clients.list_collectors(row)):
-            named[collector] = "Another Warren installation was collecting the queue."
+            named[collector] = "Another Warren installation was moving the queue’s messages to its archive."
     reasons = [reason for name, reason in named.items() if name not in (row.accepted_readers or ())]
     if row.database_id not in {"", read_database_id()}:
-        reasons.append("Warren’s database was copied or moved, and the original may still be collecting the queue.")
+        reasons.append("Warren’s database was copied or moved, and the original may still be following the queue.")
     settled_ms = row.accepted_ms + _SETTLES_MS
     tags = [consumer.consumer_tag for consumer in info.record.consumer_details or ()]
     if row.pk and now_ms > settled_ms and any(not tag.startswith("warren-") for tag in tags):

@@ -40,7 +40,9 @@ def start_collecting(broker_id: int) -> Job | None:
         return None
     broker = Broker.objects.get(pk=broker_id)
     try:
-        return create_job(COLLECT, title="Collect dead letters", source=source, broker=broker, params={"automatic": 1})
+        return create_job(
+            COLLECT, title="Move dead letters to the archive", source=source, broker=broker, params={"automatic": 1}
+        )
     except BusyError:
         # Another process has just started the job.
         return None

@@ -163,7 +163,7 @@ class _Turn:
         )
         hold.renew()
         if not self._lease.renew(interruptions=F("interruptions") + 1):
-            raise queue_lock.QueueBusyError("The queue is no longer collected.")
+            raise queue_lock.QueueBusyError("The queue is no longer followed.")
         try:
             archiver.run(self._session.connect(row.vhost), self._seconds, lambda: self._must_stop(hold))
         except BaseException as error:

@@ -55,7 +55,7 @@ def _build_retention_finding(row: CollectedQueue, ttl_ms: int, since_ms: int) ->
 def _build_stopped_finding(row: CollectedQueue, since_ms: int) -> Finding:
     risk = f" Messages can be lost in RabbitMQ, because the queue has {row.limits}." if row.limits else ""
     if row.other_reader:
-        risk += " Any messages that Warren collected before it noticed are in the archive."
+        risk += " Any messages that Warren moved before it noticed are in the archive."
     return Finding(
         code=COLLECTING_STOPPED,
         kind="queue",

@@ -14,7 +14,7 @@ from brokers.messages.auto_scans.safety import ReasonCode
 from brokers.messages.models import ScanBaseline
 from brokers.problems.detection.detector import Context, Detector, Result
 
-_COLLECT = "Collect the queue, which works at any length. To resume scans instead, replay or archive its messages."
+_COLLECT = "Replay or archive its messages. At any length, Warren can follow it by moving messages to the archive."
 
 
 def _detect(context: Context) -> Result:

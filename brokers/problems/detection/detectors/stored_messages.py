@@ -51,9 +51,9 @@ def _describe_conversion(row: CollectedQueue) -> Finding:
         vhost=row.vhost,
         name=row.queue,
         severity=Severity.WARNING,
-        title="Collected messages can lose fields",
-        detail=f"Warren collects this queue over AMQP 0-9-1, and has seen AMQP 1.0 clients. {amqp10_use.LOST_FIELDS}",
-        advice=f"Stop collecting, or save the rule again to accept this. {amqp10_use.REMEDY}",
+        title="Archived messages can lose fields",
+        detail=f"Warren reads this queue over AMQP 0-9-1, and has seen AMQP 1.0 clients. {amqp10_use.LOST_FIELDS}",
+        advice=f"Leave the messages in RabbitMQ, or confirm following again to accept this. {amqp10_use.REMEDY}",
         links=(("Change rule", reverse("pages:auto_scans_add", query=queue)),),
     )
 
