@@ -20,7 +20,7 @@ from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule
 from brokers.rabbitmq.libraries.mapping import FieldPaths
 
 # Increase this when decoding or masking gives a different result, so that stored scans are analyzed again.
-_CODE_VERSION: Final = 3
+_CODE_VERSION: Final = 4
 NO_RULES: Final = Rules(())
 NO_DECODERS: Final = Decoders((), {})
 _NAME_KINDS: Final = frozenset({MaskingRule.Kind.FIELD, MaskingRule.Kind.PATH})

@@ -47,6 +47,18 @@ def test_words_inside_names_are_matched(template: str) -> None:
             assert read(template.format(name, "hunter2")).json.decode() == template.format(name, shown)
 
 
+@all_cases(
+    "template",
+    [
+        '{"customer":{"name":"#","tier":"gold"},"items":[{"name":"Lamp"}],"name":"order.created"}',
+        '{"order":{"billingCustomer":{"Name":"#"}}}',
+        '{"recipients":[{"name":"#"}],"customer_name":"#"}',
+    ],
+)
+def test_name_of_a_customer_is_masked_but_other_names_stay(template: str) -> None:
+    assert read(template.replace("#", "Ada Byron")).json.decode() == template.replace("#", MASK)
+
+
 def test_quoted_rule_matches_only_the_whole_name() -> None:
     content = build_content_reader(("field", '"name"')).read(build_sample_message({"Name": "a", "file_name": "b"}))
     assert content.body.value == {"Name": MASK, "file_name": "b"}
@@ -213,7 +225,8 @@ def test_upgrade_extends_only_the_recommended_rules(kept: int, is_extended: bool
     before = {*migration.EARLIER[:kept], "pwd"}
     MaskingRule.objects.bulk_create(MaskingRule(kind="field", pattern=pattern) for pattern in before)
     migration.add_rules(apps, connection.schema_editor())
-    extended = {pattern for kind, pattern in RECOMMENDED if kind == "field"} - set(migration.EARLIER[kept:])
+    extended = {*before, *migration.ADDED}
+    assert extended <= {pattern for kind, pattern in RECOMMENDED if kind == "field"}
     assert set(MaskingRule.objects.values_list("pattern", flat=True)) == (extended if is_extended else before)
 
 

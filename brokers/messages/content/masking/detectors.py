@@ -88,6 +88,7 @@ _FIELDS: Final = (
     *("pwd", "passwd", "passphrase", "credential", "private_key", "secret_key", "secret_id", "access_key"),
     *("signing_key", "encryption_key", "surname", "given_name", "middle_name", "family_name", "dob", "birthday"),
     *("address_line", '"*address[12]"', '"line[12]"'),
+    *("*customer_name", "*buyer_name", "*recipient_name", "*contact_name"),
 )
 RECOMMENDED: Final = (
     *((MaskingRule.Kind.DETECTOR, name) for name in DETECTORS),

@@ -90,6 +90,7 @@ class Rules:
         self._names = NamePatterns(names) if names else None
         self._name_hint = NameHint([*names, *self._last_names])
         self._cached_match = lru_cache(maxsize=8192)(self._matches_field_name)
+        self.should_mask_name_in = lru_cache(maxsize=8192)(self._matches_nested_name)
 
     def should_mask_field(self, name: str) -> bool:
         """Return whether any masking rule matches this field name."""
@@ -108,6 +109,10 @@ class Rules:
     def matches_whole_name(self, name: str) -> bool:
         """Return whether a rule matches all of a name in plain text, and not only words inside it."""
         return normalize_field_name(name) in self._last_names or bool(self._names and self._names.matches_whole(name))
+
+    def _matches_nested_name(self, parent: str) -> bool:
+        """A bare `name` is anyone's, so the `name` in `customer` or `customers` counts as `customer_name`."""
+        return self._names is not None and self._names.matches_whole(f"{parent.removesuffix('s')}_name")
 
     def _matches_field_name(self, name: str) -> bool:
         names, forms = self._names, (name, *_split_flattened_key(name))

@@ -56,6 +56,7 @@ from brokers.messages.content.masking.text import (
 
 _MAX_REMEMBERED_BYTES: Final = 4000
 _MAX_EMBEDDING_DEPTH: Final = 2
+_MAX_PARENT_NAME: Final = 64
 _QUOTED_VALUE: Final = re.compile(
     r"""(?:[:=,\[]|=>)\s{0,8}+\\{0,8}+["']((?:\\{1,8}+[^"'\\]|[^"'\\]++){1,1000})\\{0,8}+["'](?!\s{0,8}:)|>([^<>]++)<"""
 )
@@ -140,6 +141,8 @@ class ValueMasker:
                 )
             elif type(member) is int:
                 result[key], self._texts[str(member)] = member, None
+            elif isinstance(member, dict | list) and rules.should_mask_name_in(key[-_MAX_PARENT_NAME:]):
+                result[key] = self.mask_fields(member, (*inside, ("name",)))
             else:
                 result[key] = self.mask_fields(member, inside)
         return result
