@@ -10,6 +10,7 @@ from datetime import date
 from typing import Final
 
 from brokers.core import clock
+from brokers.rabbitmq.versions import parse_version_numbers
 
 # The date on which the sources were read. RabbitMQ's team sometimes extends a support date.
 AS_OF: Final = date(2026, 8, 21)
@@ -31,6 +32,12 @@ class Series:
     @property
     def name(self) -> str:
         return format_release(self.release)
+
+    def excludes_erlang(self, version: str) -> bool:
+        bounds = [parse_version_numbers(bound) for bound in self.erlang.split(" to ")]
+        oldest, newest = bounds[0], bounds[-1]
+        running = parse_version_numbers(version)
+        return bool(running) and (running < oldest or running[: len(newest)] > newest)
 
 
 SERIES: Final = (

@@ -89,6 +89,16 @@ def test_status_depends_on_the_target_version(inventory):
     assert api.status(path) == 422
 
 
+@pytest.mark.parametrize(("erlang", "is_noted"), [("27.3.4.1", False), ("29.0.2", True), ("26.2.5", True), ("", False)])
+def test_newest_series_has_no_upgrade_but_notes_an_unlisted_erlang(inventory, erlang, is_noted):
+    inventory.version = "4.3.6"
+    inventory.erlang = erlang
+    browser = signed_in(make_user("root", Role.ADMINISTRATOR))
+    page = read_html(browser.get(f"/brokers/{make_broker().pk}/upgrade", headers=FRAGMENT))
+    assert "There is no upgrade to check" in page
+    assert ("RabbitMQ listed Erlang" in page) == is_noted
+
+
 def test_missing_vhost_is_an_error(inventory):
     inventory.gaps.append(UncheckedItem("Vhost “closed”", "No permissions.", "closed"))
     api, path = make_api_client(make_user("viewer", Role.VIEWER)), f"/brokers/{make_broker().pk}/upgrade-readiness"

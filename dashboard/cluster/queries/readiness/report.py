@@ -102,7 +102,7 @@ class Report:
     @property
     def summary(self) -> str:
         if self.target is None:
-            return f"Warren knows no release series newer than RabbitMQ {self.version}."
+            return f"There is no upgrade to check. Warren knows no series newer than RabbitMQ {self.version}."
         target, scope = f"RabbitMQ {self.target.name}", "" if self.whole else " in the checked vhosts"
         return {
             ReadinessStatus.NOT_READY: f"Not ready for {target}.",
@@ -110,6 +110,10 @@ class Report:
             ReadinessStatus.REVIEW: f"Review the changes in {target} before you upgrade.",
             ReadinessStatus.READY: f"No problems found for {target}{scope}.",
         }[self.status]
+
+    @property
+    def has_unlisted_erlang(self) -> bool:
+        return self.current is not None and self.current.excludes_erlang(self.erlang)
 
     def get_owner_name(self, affected: AffectedObject) -> str:
         """Return the name of the team that owns the object, or an empty string.
