@@ -45,16 +45,20 @@ class ClusterHistory:
     snapshot: LatestSnapshot
 
     @cached_property
-    def failovers(self) -> list[tuple[int, int]]:
-        """The recent periods in which depths were unreliable, because a node came or went."""
+    def _events(self) -> list[tuple[int, str, str]]:
         snapshot = self.snapshot
         period = (snapshot.at_ms - KEEP_MS - _REJOIN_MS, snapshot.at_ms + _NOTICE_MS)
         events = BrokerEvent.objects.filter(broker_id=snapshot.broker_id, kind__in=_NODE_EVENTS, at_ms__range=period)
-        is_cluster = len(snapshot.table(Kind.NODE).slots) > 1
-        return [
-            (at_ms - _NOTICE_MS, at_ms + (_REJOIN_MS if is_cluster and kind in REJOINS else _NOTICE_MS))
-            for at_ms, kind in events.values_list("at_ms", "kind")
-        ]
+        return list(events.values_list("at_ms", "kind", "node"))
+
+    def _get_duration_ms(self, kind: str) -> int:
+        is_cluster = len(self.snapshot.table(Kind.NODE).slots) > 1
+        return _REJOIN_MS if is_cluster and kind in REJOINS else _NOTICE_MS
+
+    @cached_property
+    def failovers(self) -> list[tuple[int, int]]:
+        """The recent periods in which depths were unreliable, because a node came or went."""
+        return [(at_ms - _NOTICE_MS, at_ms + self._get_duration_ms(kind)) for at_ms, kind, _ in self._events]
 
     @property
     def settled_ms(self) -> int:
@@ -62,8 +66,15 @@ class ClusterHistory:
 
     def find_failover_ms(self, at_ms: int) -> int | None:
         """Return when a node last came or went, if depths can still be inflated at `at_ms`."""
-        events_ms = (start_ms + _NOTICE_MS for start_ms, end_ms in self.failovers if at_ms <= end_ms)
-        return max((event_ms for event_ms in events_ms if event_ms <= at_ms), default=None)
+        joined_ms = {node: event_ms for event_ms, kind, node in self._events if kind == "node_joined"}
+        recent_ms = (
+            event_ms
+            for event_ms, kind, node in self._events
+            if 0 <= at_ms - event_ms <= self._get_duration_ms(kind)
+            # A new node has no old statistics, and leads no queue.
+            and not 0 <= event_ms - joined_ms.get(node, math.inf) <= _REJOIN_MS
+        )
+        return max(recent_ms, default=None)
 
     @property
     def is_stable(self) -> bool:

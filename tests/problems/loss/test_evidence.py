@@ -63,6 +63,16 @@ def test_backlog_that_was_published_after_a_rejoin_can_be_purged(shop, clock, pu
     assert [one.messages for one in report_depths(shop, queue, 900, 0, 0, 0, 0)] == expected
 
 
+def test_new_node_brings_no_old_backlog_that_could_hide_a_purge(shop, clock):
+    queue = shop.declare("orders")
+    shop.run(3)
+    shop.other_nodes = [SnapshotObject("", "rabbit@b", {"uptime": 10})]
+    for kind in ("node_joined", "node_down", "node_up"):
+        BrokerEvent.objects.create(broker=shop.row, at_ms=clock.now_ms, kind=kind, node="rabbit@b")
+    queue["published"] = 900
+    assert [one.messages for one in report_depths(shop, queue, 900, 900, 0, 0, 0, 0)] == [900]
+
+
 @pytest.mark.parametrize("final", [0, 30])
 def test_missing_backlog_is_read_again_once_the_cluster_is_healthy(shop, clock, final):
     queue = shop.declare("orders", 30)
