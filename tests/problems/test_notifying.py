@@ -126,6 +126,20 @@ def test_resolved_problem_still_says_why_it_was_not_sent(cluster, clock, admin):
     assert "because the problem was silenced" in Page.open(admin, get_url(cluster)).text
 
 
+def test_node_outage_is_not_resolved_again_when_its_queue_recovers_later(db, clock):
+    create_teams()
+    cluster = Cluster(clock, ("pay.a",))
+    cluster.faults["a"] = "down"
+    cluster.run(150)
+    cluster.faults = {"pay.a": "stopped"}
+    assert "Resolved: Node down (rabbit@a on shop)" in cluster.run_for_titles(600, 60)["pay"]
+    cluster.faults.clear()
+    ended = {one.title: one.rule for one in cluster.run(600, 60)["pay"]}
+    # Receivers match a resolution by its rule.
+    assert ended["Resolved: Queue down (pay.a on shop)"] == "Node down"
+    assert not [title for title in ended if "Node down" in title]
+
+
 def test_down_node_is_one_notification_per_affected_team(db, clock):
     create_teams()
     cluster = Cluster(clock, ("pay.a", "pay.refunds.a", "ship.b", "other.a"))

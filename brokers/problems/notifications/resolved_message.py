@@ -36,6 +36,9 @@ def build_resolved_message(
     if subjects.queues or (len(rows) == 1 and _was_sent_alone(rows[0])):
         last = max(rows, key=lambda row: row.sent_ms or 0).notification
         subjects = replace(subjects, title=last.message["rule"] if last else subjects.title)
+    elif subjects.is_incident and _has_outlasted_outage(rows, now_ms):
+        titles = Occurrence.objects.filter(key=rows[0].problem_key).order_by("pk").values_list("title", flat=True)
+        subjects = replace(subjects, headline=titles.last() or "")
     # A row that has ended is only waiting for another one.
     others = [row for row in still if row.hold != Hold.SILENCED and row.ended_ms is None]
     symptoms = others if all(map(is_leftover, rows)) else [row for row in others if not is_leftover(row)]
@@ -53,6 +56,14 @@ def build_resolved_message(
 def is_leftover(row: Recipient) -> bool:
     """Return whether a row is about dead letters, which stay after their source has recovered."""
     return bool(row.failure_group_id or (row.alert_id and row.source_queue not in {"", row.name}))
+
+
+def _has_outlasted_outage(rows: Sequence[Recipient], now_ms: int) -> bool:
+    """Return whether the channel already knows that the outage behind these queues' problems is over."""
+    first = rows[0]
+    closed = Recipient.objects.filter(broker_id=first.broker_id, closed_ms__range=(first.began_ms, now_ms))
+    outage = closed.filter(channel_id=first.channel_id, group=first.group, vhost="")
+    return all(row.vhost for row in rows) and outage.exists()
 
 
 def _was_sent_alone(row: Recipient) -> bool:
