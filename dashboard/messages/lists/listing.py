@@ -335,7 +335,7 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
             at_ms = part.snapshot.at_ms if part.snapshot else 0
             # In a broker's first hour there are too few 15-minute steps to draw a line.
             if part.snapshot and (find_history_start_ms(part.broker_id) or 0) > at_ms - HOUR_MS:
-                return include_collected(partial(part.snapshot.build_sparklines, Kind.QUEUE, slots), "ready")
+                return include_collected(partial(part.snapshot.build_sparklines, Kind.QUEUE, slots), "total")
             return get_queue_depths_for_last_24h(
                 part.broker_id, slots.tolist(), at_ms, rows.get_metric_with_collected("total")[places], read=live
             )

@@ -14,6 +14,7 @@ from django.test import Client
 from brokers.core.clock import now_ms
 from brokers.metrics import collected
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import SeriesByObject
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker, BrokerObject
@@ -24,8 +25,8 @@ from dashboard.core.time_zone import parse_time_zone
 from dashboard.messages.lists import last_day
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery
 from dashboard.shell.live.topics import TOPICS
-from tests.messages.dead_letters.conftest import fill
-from tests.support.builders import make_broker, make_user
+from tests.messages.dead_letters.conftest import build_dead_letter_queue, fill
+from tests.support.builders import append_snapshot, make_broker, make_user
 from tests.support.warren.pages import read_html, signed_in
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db]
@@ -147,6 +148,19 @@ def test_live_updates_match_the_rendered_page(shop: Broker) -> None:
     assert view.order == [row.key for row in shown.rows]
     assert view.shape == shown.build_live_view().shape
     assert msgspec.json.encode(view)
+
+
+def test_messages_that_a_peek_holds_leave_no_dip_in_the_sparkline() -> None:
+    viewer = make_user("v", Role.VIEWER)
+    drawn = []
+    for name, held in (("undisturbed", 0), ("peeked", 900)):
+        broker = make_broker(name)
+        for ago_ms, unacked in ((180_000, 0), (120_000, held), (60_000, held), (0, 0)):
+            queue = build_dead_letter_queue("shop", "orders.dlq", ("orders",), ready=1000 - unacked, unacked=unacked)
+            append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=now_ms() - ago_ms, cadence_ms=60_000)
+        page = get_page(viewer, f"/brokers/{broker.pk}/dead-letters")
+        drawn.append(re.findall(r'class="ln[^"]*" d="([^"]+)"', page))
+    assert drawn[0] == drawn[1] != []
 
 
 def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
