@@ -40,6 +40,7 @@ _PACKAGES = {
         "gateway_pace",
         "large_topology",
         "live_viewers",
+        "main_jobs",
         "many_connections",
         "pages",
     ),

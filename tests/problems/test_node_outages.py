@@ -19,6 +19,8 @@ class ThreeNodes(Cluster):
     down = ""
     members = "abc"
     stopped_replicas = ""
+    # The queues are listed by this node, on the other side of a partition.
+    minority = ""
     # Of node `a`.
     drained_ms = None
 
@@ -27,6 +29,8 @@ class ThreeNodes(Cluster):
         nodes = [SnapshotObject("", name, {"running": float(name not in self.down)}, details[name]) for name in "abc"]
         online = tuple(name for name in self.members if name not in self.down + self.stopped_replicas)
         detail = QueueDetail(type="quorum", members=tuple(self.members), online=online)
+        if self.minority:
+            detail = QueueDetail(type="quorum", members=detail.members, online=(self.minority,), state="minority")
         queue = snapshot_queue("/", "orders", detail=detail, ready=0, unacked=0, consumers=1)
         return super().build_objects(step) | {Kind.NODE: nodes, Kind.QUEUE: [queue]}
 
@@ -77,6 +81,16 @@ def test_outdated_replicas_do_not_turn_a_rolling_restart_into_an_outage(cluster)
     cluster.down = "a"
     cluster.drained_ms = cluster.clock.now_ms
     assert cluster.notify(3) == []
+
+
+def test_queue_list_from_the_minority_reveals_a_partition_and_takes_no_queue_down(cluster):
+    cluster.down = cluster.minority = "c"
+    assert cluster.notify(3) == ["Critical: Node cut off (c on shop)"]
+    assert [one.title for one in cluster.problems.active] == ["Node cut off"]
+    cluster.minority = ""
+    assert cluster.notify(2) == []
+    cluster.down = ""
+    assert cluster.notify(3) == ["Resolved: Node cut off (c on shop)"]
 
 
 def test_drain_does_not_excuse_a_queue_that_is_down(cluster):

@@ -9,6 +9,7 @@ import msgspec
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS
+from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
 from brokers.findings.health.analysis import HealthAnalysis, analyze_snapshot
 from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
@@ -25,6 +26,7 @@ from brokers.problems.detection.detector import Context, MissingInputError, Resu
 
 # A rate says nothing about a longer gap in the polls.
 _LONGEST_GAP_S = 600
+_RETURNS = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
 
 
 def require_analysis(context: Context, step: Step) -> HealthAnalysis:
@@ -45,12 +47,15 @@ def list_running_nodes(context: Context) -> list[NodeHealth]:
     return [node for node in require_analysis(context, Step.NODE_SUMMARY).nodes if node.running != 0]
 
 
-def list_returned_nodes(context: Context) -> set[str]:
+def list_returned_nodes(context: Context, kinds: Sequence[EventKind] = _RETURNS) -> set[str]:
     """Return the nodes that came back so recently that the stored replicas can still list them as offline."""
-    kinds = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
     since_ms = context.now_ms - MAINTENANCE_MINUTES * MINUTE_MS
     events = BrokerEvent.objects.filter(broker=context.broker, kind__in=kinds, at_ms__gte=since_ms)
     return set(events.values_list("node", flat=True))
+
+
+def list_cut_off_nodes(context: Context) -> set[str]:
+    return {one.name for one in get_current_findings(context.broker.pk).findings if one.is_cut_off}
 
 
 def find_event_start(context: Context, code: Code, node: str = "") -> int | None:

@@ -54,8 +54,16 @@ class _State(Struct):
 
     # Since when some node has been down.
     since_ms: int = 0
-    # When the nodes that are reported as down last served their metrics.
+    # When the nodes that are reported as down last served their metrics, or listed the queues.
     alive_ms: list[int] = []
+
+
+def _has_minority_listed_queues(context: Context, down: set[str]) -> bool:
+    """Return whether a queue's only online replicas are on nodes that are down, although most of its nodes run."""
+    restarted = list_returned_nodes(context, (EventKind.NODE_RESTARTED,))
+    queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects, restarted)
+    replicas = {queue.replicas for queue in queues if queue.replicas.type == "quorum"}
+    return any(one.online and one.online <= down and len(one.members - down) >= one.needed for one in replicas)
 
 
 def _find_cut_off_nodes(context: Context, state: _State, nodes: Sequence[NodeHealth]) -> set[str]:
@@ -64,6 +72,8 @@ def _find_cut_off_nodes(context: Context, state: _State, nodes: Sequence[NodeHea
     state.since_ms = state.since_ms or context.now_ms
     if all(node.uptime > 0 for node in down):
         state.alive_ms = [*state.alive_ms, context.now_ms][-_CONTRADICTIONS:]
+    if _has_minority_listed_queues(context, {node.name for node in down}):
+        state.alive_ms = [context.now_ms] * _CONTRADICTIONS
     start_ms = max(state.since_ms, context.now_ms - _FORGET_MS)
     events = BrokerEvent.objects.filter(broker=context.broker, at_ms__gte=start_ms).values_list("at_ms", flat=True)
     # When the other side responds, some nodes go down just as others return without a restart.

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from brokers.cluster.availability import find_stopping_queues, locate_lasting_queues
 from brokers.core.severity import Severity
-from brokers.findings.current import get_current_findings
 from brokers.findings.finding import OUTAGE_DELAY_MS, Finding
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.analyzed import build_queue_findings, require_analysis
+from brokers.problems.detection.analyzed import build_queue_findings, list_cut_off_nodes, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
 
 _DOWN = Finding(
@@ -26,7 +25,7 @@ _DOWN = Finding(
 
 def _detect(context: Context) -> Result:
     slots = require_analysis(context, Step.QUEUE_DOWN).list_queues(Step.QUEUE_DOWN)
-    if (slots or context.previous) and (cut_off := _list_cut_off_nodes(context)):
+    if (slots or context.previous) and (cut_off := list_cut_off_nodes(context)):
         # Either side of a partition may have listed the queues, so their states can't be trusted.
         still_down = set(slots).intersection(one.slot for one in context.previous)
         slots = sorted(still_down | _list_stopped_queues(context, cut_off))
@@ -39,10 +38,6 @@ def _list_stopped_queues(context: Context, cut_off: set[str]) -> set[int]:
     hosted = locate_lasting_queues(queues.values(), assume_online=nodes)
     stopped = (one for node in cut_off for one in find_stopping_queues(hosted, node, down=cut_off))
     return {queues[one.vhost, one.name].slot for one in stopped}
-
-
-def _list_cut_off_nodes(context: Context) -> set[str]:
-    return {one.name for one in get_current_findings(context.broker.pk).findings if one.is_cut_off}
 
 
 DETECTOR = Detector(name="queue_down", label=Step.QUEUE_DOWN.value, detect=_detect)

@@ -11,7 +11,7 @@ from brokers.findings.health.nodes import MAINTENANCE_MINUTES
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.failures import format_names
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.analyzed import list_returned_nodes, require_analysis
+from brokers.problems.detection.analyzed import list_cut_off_nodes, list_returned_nodes, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
 
 _EVERY_MS = 30_000
@@ -22,6 +22,9 @@ def _detect(context: Context) -> Result:
     nodes = require_analysis(context, Step.NODE_SUMMARY).nodes
     if len(nodes) < 2:
         return Result()
+    if list_cut_off_nodes(context):
+        # Either side of a partition may have listed the replicas.
+        return Result(list(context.previous), every_ms=_EVERY_MS)
     names = {node.name for node in nodes}
     # A stopped node has its own problem.
     away = {node.name for node in nodes if node.running == 0 or node.drained_ms is not None}
