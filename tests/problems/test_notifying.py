@@ -140,6 +140,15 @@ def test_node_outage_is_not_resolved_again_when_its_queue_recovers_later(db, clo
     assert not [title for title in ended if "Node down" in title]
 
 
+@pytest.mark.parametrize(("node", "expected"), [("down", ["Warning: No consumers (ship.b on shop)"]), ("ok", [])])
+def test_consumer_that_died_with_a_node_notifies_after_one_minute(db, clock, node, expected):
+    create_teams()
+    cluster = Cluster(clock, ("ship.b",))
+    cluster.run(7200, 3600)
+    cluster.faults = {"a": node, "ship.b": "stopped"}
+    assert cluster.run_for_titles(120).get("ship", []) == expected
+
+
 def test_down_node_is_one_notification_per_affected_team(db, clock):
     create_teams()
     cluster = Cluster(clock, ("pay.a", "pay.refunds.a", "ship.b", "other.a"))

@@ -12,7 +12,7 @@ from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.findings.current import get_current_findings
-from brokers.findings.finding import Finding
+from brokers.findings.finding import OUTAGE_DELAY_MS, Finding
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.findings.health.problem import Code
@@ -77,6 +77,12 @@ def _detect(context: Context) -> Result:
     findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
     findings = _skip_stalls_in_failover(context, findings)
     findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
+    if any(node.running == 0 and node.drained_ms is None for node in analysis.nodes):
+        # RabbitMQ takes a minute to notice a frozen node, and the consumers have had their time to reconnect since.
+        findings = [
+            msgspec.structs.replace(one, delay_ms=OUTAGE_DELAY_MS) if one.code == Code.NO_CONSUMER else one
+            for one in findings
+        ]
     return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
 
 
