@@ -177,6 +177,12 @@ _CORE = "(not gate or hypothesis or version)"
 # Prints the totals and measurements of passed tests into the log.
 _PRINT = "--capture=no"
 _CONSERVATION = "soak/test_conservation.py"
+# The alert's `promise` test creates its rule with the API, so another test covers the threshold dialog.
+_MAIN_JOBS = _pytest(
+    *_find_promise_files(),
+    "alerts/pages/test_rule_dialog_browser.py::test_threshold_reaches_a_new_channel_in_five_clicks",
+    options=["-k", "promise or test_threshold_reaches"],
+)
 # Long stages come first, and those that mostly wait alternate with those that keep a core busy.
 _RELEASE = (
     _middle_version("4.0"),
@@ -238,10 +244,17 @@ _RELEASE = (
     ),
     Stage(
         "without-prometheus",
-        "The four main jobs in a browser, on the production profile without Prometheus",
+        "The four main jobs in Chromium, with axe, on the production profile without Prometheus",
         _pytest(*_find_promise_files(), markers="promise"),
         (NEWEST,),
-        {"WARREN_TEST_PROFILE": "production-without-prometheus"},
+        {"WARREN_TEST_PROFILE": "production-without-prometheus", "WARREN_TEST_AXE": "1"},
+    ),
+    Stage(
+        "firefox",
+        "The four main jobs in Firefox, with axe on each of their pages",
+        (sys.executable, "-m", "tests.checks.firefox", *_MAIN_JOBS),
+        (NEWEST,),
+        {"WARREN_TEST_AXE": "1"},
     ),
 )
 

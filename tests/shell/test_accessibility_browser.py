@@ -6,11 +6,11 @@ from collections.abc import Callable
 from urllib.parse import urlencode
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import BrowserContext, Page, expect
+from playwright.sync_api import BrowserContext, expect
 
 from tests.support.messages.dead_letters import fill_dead_letter_queue
 from tests.support.rabbitmq.brokers import TestBroker
+from tests.support.warren.accessibility import find_axe_violations
 from tests.support.warren.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.warren.dashboard_server import DashboardServer
 
@@ -59,17 +59,6 @@ PAGES = (
     "/brokers/1/probe",
     "/components",
 )
-# Dark mode changes only colors, so only the color rules are rerun.
-OF_COLOURS = {"runOnly": {"type": "rule", "values": ["color-contrast", "link-in-text-block"]}}
-
-
-def find_axe_violations(page: Page) -> list[str]:
-    """Return the axe violations, each with its first element."""
-    page.emulate_media(color_scheme="light", reduced_motion="reduce")
-    found = Axe().run(page).response["violations"]
-    page.emulate_media(color_scheme="dark", reduced_motion="reduce")
-    found += Axe().run(page, options=OF_COLOURS).response["violations"]
-    return [f"{page.url}: {one['help']}: {one['nodes'][0]['html'][:200]}" for one in found]
 
 
 def test_pages_are_accessible_and_have_a_stable_layout(

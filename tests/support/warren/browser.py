@@ -1,4 +1,4 @@
-"""Runs Chromium with Playwright, and fails the test on any console error or CSP violation."""
+"""Runs Chromium or Firefox with Playwright, and fails the test on any console error or CSP violation."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import os
 import shutil
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import wraps
 from itertools import product
@@ -25,6 +26,7 @@ from playwright.sync_api import (
 
 from tests.support.installs.downloads import skip_unavailable
 from tests.support.waiting import scale_timeout, wait_until
+from tests.support.warren.accessibility import find_axe_violations
 from tests.support.warren.dashboard_server import ADMIN, DashboardServer
 
 # The headless shell, which Playwright also prefers, doesn't spend CPU time on a browser window for every context.
@@ -39,6 +41,10 @@ _ARGUMENTS = [
     "--disable-dev-shm-usage",
     "--force-color-profile=srgb",
 ]
+# Set by tests/checks/firefox.py.
+_IS_FIREFOX = os.environ.get("WARREN_TEST_BROWSER") == "firefox"
+# The path, and the title of the open dialog.
+_DESCRIBE_SCREEN = "`${location.pathname} ${document.querySelector('dialog[open] h2')?.textContent}`"
 # htmx logs both when newer input cancels a request (hx-sync). A request that fails also logs sendError or timeout.
 _CANCELED_REQUEST = ("htmx:afterRequest", "htmx:sendAbort")
 TIMEOUT_MS = scale_timeout(60) * 1000
@@ -78,6 +84,16 @@ def launch_chromium(playwright: Playwright) -> Browser:
     return playwright.chromium.launch(executable_path=path, args=_ARGUMENTS, chromium_sandbox=os.geteuid() != 0)
 
 
+def launch_firefox(playwright: Playwright) -> Browser:
+    """Start the installed Firefox. Playwright controls it with WebDriver BiDi, so it needs no patched build."""
+    path = shutil.which("firefox-esr") or shutil.which("firefox")
+    if path is None:
+        skip_unavailable("No Firefox. Install firefox-esr.")
+    return playwright.firefox.launch(
+        channel="moz-firefox", executable_path=path, firefox_user_prefs={"ui.prefersReducedMotion": 1}
+    )
+
+
 def _wait_for_next_page_after(action: Callable[..., Any]) -> Callable[..., Any]:
     """Make an action wait for a page that it opens in place, as Playwright does for a full page load."""
 
@@ -94,7 +110,7 @@ def _wait_for_next_page_after(action: Callable[..., Any]) -> Callable[..., Any]:
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
-    """One Chromium per test module.
+    """One browser per test module.
 
     Playwright keeps an event loop running in this thread, so Django's async safety check is disabled. The module scope
     keeps that loop away from other tests.
@@ -104,7 +120,7 @@ def browser() -> Iterator[Browser]:
         for owner, name in product((Page, Locator), ("click", "press")):
             patch.setattr(owner, name, _wait_for_next_page_after(getattr(owner, name)))
         patch.setattr(Page, "go_back", _wait_for_next_page_after(Page.go_back))
-        running = launch_chromium(playwright)
+        running = launch_firefox(playwright) if _IS_FIREFOX else launch_chromium(playwright)
         yield running
         running.close()
 
@@ -136,9 +152,41 @@ def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callabl
 
 
 @pytest.fixture
-def page(new_context: Callable[..., BrowserContext]) -> Page:
+def page(new_context: Callable[..., BrowserContext], complaints: BrowserErrors) -> Iterator[Page]:
     """A page in a new browser context."""
-    return new_context().new_page()
+    opened = new_context().new_page()
+    with _check_each_screen(opened, complaints) if os.environ.get("WARREN_TEST_AXE") else nullcontext():
+        yield opened
+
+
+@contextmanager
+def _check_each_screen(page: Page, complaints: BrowserErrors) -> Iterator[None]:
+    """Run axe once on each page and dialog in which the test clicks, or that it leaves with `goto`, and on the last."""
+    checked: set[str] = set()
+    click, goto = Locator.click, Page.goto
+
+    def check() -> None:
+        screen = page.evaluate(_DESCRIBE_SCREEN)
+        if page.url != "about:blank" and screen not in checked:
+            checked.add(screen)
+            page.wait_for_load_state()
+            complaints.found.extend(find_axe_violations(page))
+
+    def check_and_click(target: Locator, **options: Any) -> None:
+        target.wait_for()
+        check()
+        click(target, **options)
+
+    def check_and_go(target: Page, url: str, **options: Any) -> Any:
+        check()
+        return goto(target, url, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Locator, "click", check_and_click)
+        patch.setattr(Page, "goto", check_and_go)
+        yield
+    check()
+    assert checked, "axe checked no page"
 
 
 @pytest.fixture
