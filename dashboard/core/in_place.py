@@ -37,6 +37,11 @@ def get_dialog_parent_url(request: HttpRequest) -> str:
     return sanitize_local_path(request.headers.get(DIALOG_HEADER, ""))
 
 
+def build_refresh_response() -> HttpResponse:
+    """Answer an htmx request whose whole page is outdated. The page refreshes, and keeps the user's input."""
+    return HttpResponse(status=HTTPStatus.NO_CONTENT, headers={"HX-Trigger": "warren:refresh"})
+
+
 def messages(request: HttpRequest) -> dict[str, object]:
     """Add flash messages to the template context, except for GET requests that JavaScript sends in the background.
 

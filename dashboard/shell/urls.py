@@ -1,12 +1,13 @@
 """The URL patterns of this package's pages."""
 
-from dashboard.shell.views import components, legacy_redirects, lists, manual, matches, pins, scope, search
+from dashboard.shell.views import components, legacy_redirects, lists, manual, matches, pins, results, scope, search
 
 urlpatterns = [
     *lists.urlpatterns,
     *search.urlpatterns,
     *matches.urlpatterns,
     *pins.urlpatterns,
+    *results.urlpatterns,
     *components.urlpatterns,
     *manual.urlpatterns,
     *legacy_redirects.urlpatterns,

@@ -202,7 +202,7 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
     BrokerObject.objects.filter(name="secret").delete()
     absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"), **window)
     assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
-    plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-now="\d+"|"now": \d+')
+    plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-(now|rendered-at)="[\d.]+"|"now": \d+')
     assert plain.sub("", hidden) == plain.sub("", absent)
 
 

@@ -58,3 +58,12 @@ def test_every_template_compiles_and_its_includes_exist() -> None:
         source = get_template(path.relative_to(folder).as_posix()).template.source
         for name in re.findall(r'{% include "([^"]+)"', source):
             assert get_template(name), f"{path} includes {name}"
+
+
+def test_polls_merge_their_response() -> None:
+    for file in (FILES_DIR / "templates").rglob("*.html"):
+        source = file.read_text()
+        assert "hx-preserve" not in source, f"{file}: a refresh keeps only elements with data-keep"
+        for tag in re.findall(r"<[^<>]*hx-get[^<>]*>", source):
+            if re.search(r'hx-trigger="[^"]*(every |load delay)', tag):
+                assert re.search(r'hx-swap="(inner|outer)Morph"', tag), f"{file}: {tag}"

@@ -28,6 +28,7 @@ from dashboard.access.queries.visible_permissions import (
 )
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.core.in_place import build_refresh_response
 from dashboard.core.responses import CSV, build_download_response
 
 # On a large broker, findings take longer than this. Pages are then shown without them.
@@ -118,7 +119,7 @@ def get_access_or_error_page(request: HttpRequest, broker_id: int, tab: str = ""
     except PermissionsUnavailableError as error:
         if "HX-Request" in request.headers:
             # Show the error as a full page, not inside the fragment.
-            return HttpResponse(headers={"HX-Refresh": "true"})
+            return build_refresh_response()
         context = {
             "broker": broker,
             "problem": error,

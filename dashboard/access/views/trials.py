@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from http import HTTPStatus
-
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -19,6 +17,7 @@ from dashboard.access.views.edits import render_plan
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.core.in_place import build_refresh_response
 
 
 @require_safe
@@ -29,7 +28,7 @@ def show_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpRespo
     if request.headers.get("HX-Target") == "trial":
         trial = select_running_trials().filter(plan__broker=broker, pk=trial_id).first()
         if trial is None or str(trial.plan_id) != request.GET.get("plan"):
-            return HttpResponse(status=HTTPStatus.NO_CONTENT, headers={"HX-Refresh": "true"})
+            return build_refresh_response()
         may_edit = rights.has_role(Role.ADMINISTRATOR, broker.pk)
         context = {"broker": broker, "tried": summarize_trial(trial), "may_edit": may_edit}
         return render(request, "access/edits/trial.html", context)

@@ -153,7 +153,6 @@ class Listing(ABC, Generic[Q, R, L]):
     api_fields: ClassVar[Mapping[str, Any]] = {}
     # `swap_template` is the htmx response: the table and everything else that depends on the query.
     template: ClassVar[str] = "common/lists/page.html"
-    rows_template: ClassVar[str] = "common/lists/rows.html"
     swap_template: ClassVar[str] = "common/lists/swap.html"
     # The label of the search field.
     searches: ClassVar[str] = "Name"

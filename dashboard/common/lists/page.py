@@ -187,17 +187,10 @@ class ListPage(Generic[Q]):
         return f"b.{self.broker.id}.age" if self.broker else "page.age"
 
     @property
-    def rows_fragment_url(self) -> str:
-        """The URL that returns only this page's rows."""
-        return self._build_url(self.params.build_query_string(page=self.page), "part=rows")
-
-    @property
     def csv_url(self) -> str:
         """The URL that exports all matching rows as CSV."""
-        return self._build_url(self.params.build_query_string(page=1), "format=csv")
-
-    def _build_url(self, query: str, more: str) -> str:
-        return f"{self.base_url}{query}{'&' if query else '?'}{more}"
+        query = self.params.build_query_string(page=1)
+        return f"{self.base_url}{query}{'&' if query else '?'}format=csv"
 
     @property
     def bulk_action_url(self) -> str:

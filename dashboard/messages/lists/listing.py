@@ -291,11 +291,8 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
     )
     api_sort = "-letters"
     api_names = ("DeadLetterQueue", "LettersSort")
-    template, rows_template, swap_template = (
-        "messages/dead_letters/list.html",
-        "messages/dead_letters/list_rows.html",
-        "",
-    )
+    template = "messages/dead_letters/list.html"
+    swap_template = ""
     api_tag = "dead letters"
     api_fields = {"lost": list[LostLetters]}
     query = LettersQuery

@@ -14,7 +14,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
-from django_htmx.http import HttpResponseClientRefresh
 
 from brokers.core import clock
 from brokers.core.text.queue_links import (
@@ -42,7 +41,7 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
-from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.in_place import build_refresh_response, get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import scans as acting
 from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS
@@ -220,7 +219,7 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @require_safe
 def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Return the progress of a queue's scan for htmx, or reload the page if the scan has ended."""
+    """Return the progress of a queue's scan for htmx, or refresh the page if the scan has ended."""
     broker, vhost, name = _get_place(request, broker_id)
     if is_archive_requested(request.GET):
         progress = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=True).progress
@@ -228,7 +227,7 @@ def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
         job = get_scan_jobs(broker.pk, vhost, name).first()
         progress = get_scan_progress(job) if job and job.is_live else None
     if progress is None:
-        return HttpResponseClientRefresh()
+        return build_refresh_response()
     return render(request, "messages/scan_progress_text.html", {"progress": progress})
 
 

@@ -55,8 +55,6 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
             "rights": rights,
             "may": {"operator": page.broker is not None and rights.has_role(Role.OPERATOR, page.broker.id)},
         }
-        if request.GET.get("part") == "rows":
-            return render(request, listing.rows_template, context)
         if listing is DEAD_LETTERS:
             context |= build_group_overview(request, broker_id)
         if not listing.swap_template:

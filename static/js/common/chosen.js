@@ -20,3 +20,8 @@ document.addEventListener("change", ({ target }) => {
   }
   updateSelection(card);
 });
+
+// A refresh keeps the selection, but renders its count as zero.
+document.addEventListener("htmx:load", () => {
+  for (const card of document.querySelectorAll(".card:has(.tbl__x :checked)")) updateSelection(card);
+});

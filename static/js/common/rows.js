@@ -1,27 +1,19 @@
 // Keeps table rows in order without moving them under the pointer. While a row is hovered, focused or selected, the
-// order is frozen and the table shows how many rows would move. If rows are added or removed, the server renders them.
+// order is frozen and the table shows how many rows would move. If a list gains or loses rows, the page refreshes.
 
-import { morphChildren } from "../core/morph.js";
 import { onPage } from "../core/page.js";
-
-// The minimum time between requests for a table's rows.
-const MIN_INTERVAL_MS = 1000;
-const TIMEOUT_MS = 30_000;
 
 const tables = new WeakMap();
 const deferred = new Set();
 onPage(() => deferred.clear());
 
-/** Sort a table body to match the row keys in `order`, as soon as the user isn't interacting with it. */
-export function setRowOrder(body, order, { swapped, signedOut }) {
-  const table = tables.get(body) ?? { lastAsked: 0, asking: false, askedFor: null };
-  tables.set(body, Object.assign(table, { order, swapped, signedOut }));
+/**
+ * Sort a table body to match the row keys in `order`, as soon as the user isn't interacting with it. `wantRows` is
+ * called with a version of the rows that the server has to render, or with "" if there is none.
+ */
+export function setRowOrder(body, order, wantRows) {
+  tables.set(body, { order, wantRows });
   syncRows(body);
-}
-
-/** Return whether a table shows the wrong rows because its request for new ones failed. */
-export function hasOutdatedRows() {
-  return [...document.querySelectorAll("[data-rows]")].some((body) => tables.get(body)?.isFailing);
 }
 
 /** Return whether a row is hovered, focused or checked, or contains selected text. */
@@ -37,6 +29,7 @@ function syncRows(body) {
   const table = tables.get(body);
   if (!body.isConnected) {
     deferred.delete(body);
+    table.wantRows("");
     return;
   }
   const rows = [...body.querySelectorAll(":scope > [data-row]")];
@@ -47,24 +40,19 @@ function syncRows(body) {
   const remaining = table.order.filter((key) => present.has(key));
   const unmoved = findLongestAscending(remaining.map((key) => rows.indexOf(present.get(key))));
   const moving = remaining.length - unmoved.size;
-  if (added + removed === 0) table.isFailing = false;
-  if (moving + added + removed === 0 || (moving === 0 && !body.dataset.rowsUrl)) {
-    deferred.delete(body);
-    showPendingMoves(body, 0);
-  } else if (isInteracting(body)) {
+  // The rows of any other table are part of its page's shape.
+  const hasOtherRows = added + removed > 0 && "rowsVary" in body.dataset;
+  const isDeferred = (moving > 0 || hasOtherRows) && isInteracting(body);
+  showPendingMoves(body, isDeferred ? moving + added + removed : 0);
+  table.wantRows(hasOtherRows && !isDeferred ? table.order.join(" ") || "none" : "");
+  if (isDeferred) {
     deferred.add(body);
-    showPendingMoves(body, moving + added + removed);
-  } else {
-    deferred.delete(body);
-    showPendingMoves(body, 0);
-    if (added + removed && body.dataset.rowsUrl) fetchRows(body, table);
-    else
-      moveRows(
-        body,
-        remaining.map((key) => present.get(key)),
-        unmoved,
-      );
+    return;
   }
+  deferred.delete(body);
+  if (hasOtherRows) return;
+  const sorted = remaining.map((key) => present.get(key));
+  moveRows(body, sorted, unmoved);
 }
 
 /** Move as few rows as possible. Rows that are already in the right relative order stay in place. */
@@ -94,53 +82,6 @@ function findLongestAscending(numbers) {
   const indices = new Set();
   for (let index = ends.at(-1) ?? -1; index >= 0; index = previous[index]) indices.add(index);
   return indices;
-}
-
-async function fetchRows(body, table) {
-  const wanted = table.order.join(" ");
-  // Request each order only once. If the server rendered different rows, retrying would loop forever.
-  if (table.asking || table.askedFor === wanted) return;
-  const delay = table.lastAsked + MIN_INTERVAL_MS - performance.now();
-  if (delay > 0) {
-    setTimeout(() => syncRows(body), delay);
-    return;
-  }
-  table.asking = true;
-  table.lastAsked = performance.now();
-  table.askedFor = wanted;
-  try {
-    const signal = AbortSignal.timeout(TIMEOUT_MS);
-    const response = await fetch(body.dataset.rowsUrl, { headers: { "HX-Request": "true" }, signal });
-    table.isFailing = !response.ok;
-    if (response.status === 401 || response.redirected) {
-      table.signedOut();
-      return;
-    }
-    if (response.ok) swapRows(body, await response.text(), table);
-    // A temporary server failure, such as during startup. The next frame triggers a retry.
-    else table.askedFor = null;
-  } catch {
-    // A network error or timeout. The next frame triggers a retry.
-    table.isFailing = true;
-    table.askedFor = null;
-  } finally {
-    table.asking = false;
-  }
-  if (table.order.join(" ") !== wanted) syncRows(body);
-}
-
-function swapRows(body, html, table) {
-  if (isInteracting(body)) {
-    // The user started interacting during the request. Fetch the rows again afterward.
-    table.askedFor = null;
-    syncRows(body);
-    return;
-  }
-  const template = document.createElement("template");
-  template.innerHTML = html;
-  morphChildren(body, template.content);
-  window.htmx?.process(body);
-  table.swapped();
 }
 
 function showPendingMoves(body, count) {

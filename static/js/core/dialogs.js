@@ -7,19 +7,22 @@ import { getDialog, showError, showPage } from "./dialog_view.js";
 import { revisit, visit } from "./navigation/visit.js";
 import { getPageSignal, onPage } from "./page.js";
 import { isOtherVersion } from "./page_assets.js";
-
-const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
+import { UNCERTAIN, canShow, describeFailure, getLabel, isSignIn, watchSubmission } from "./submissions.js";
 
 let busy = null;
 // Signing in again replaces the CSRF token.
 let tokenMayBeStale = false;
 
 const isCancel = (button) => button.matches("[data-cancel]");
-const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+const parse = (html) => new DOMParser().parseFromString(html, "text/html");
 
-function request(url, options = {}) {
+/** Send a GET, which ends with the page, or a POST of `body`, which always finishes. */
+async function request(url, body) {
   const headers = { Accept: "text/html", "Warren-Dialog": location.pathname + location.search };
-  return fetch(url, { ...options, headers, signal: getPageSignal(), cache: "no-store" });
+  const options = body ? { method: "POST", body } : { signal: getPageSignal() };
+  const response = await fetch(url, { ...options, headers, cache: "no-store" });
+  const redirect = response.status === 204 && response.headers.get("Location");
+  return { status: response.status, url: response.url, html: await response.text(), redirect };
 }
 
 /** Return whether `url` and `other` are the same page, ignoring parameters that only `other` has, such as filters. */
@@ -43,22 +46,15 @@ function reset() {
 
 async function refreshToken(body) {
   const response = await request(location.href);
-  const headers = response.status === 200 && (await parse(response)).body.getAttribute("hx-headers");
+  const headers = response.status === 200 && parse(response.html).body.getAttribute("hx-headers");
   if (headers) body.set("csrfmiddlewaretoken", JSON.parse(headers)["X-CSRFToken"]);
-}
-
-function describeFailure(status, page, isPost) {
-  const explanation = page.querySelector("#main .blank p")?.textContent.trim();
-  if (status < 500) return explanation || `The request was rejected (error ${status}). Nothing was changed. Try again.`;
-  return `Warren returned error ${status}. ${isPost ? UNCERTAIN : "Try again."}`;
 }
 
 /** Return true if the browser is leaving the page. */
 async function handleResponse(response, title, isPost) {
-  const target = response.status === 204 && response.headers.get("Location");
-  if (target) {
-    const url = new URL(target, response.url);
-    if (url.pathname !== document.getElementById("dialog-error").dataset.signIn) {
+  if (response.redirect) {
+    const url = new URL(response.redirect, response.url);
+    if (!isSignIn(url)) {
       finish(url);
       return true;
     }
@@ -68,13 +64,12 @@ async function handleResponse(response, title, isPost) {
     showError(title, "Your session has expired. ", link, " in a new tab, then try again here.");
     return false;
   }
-  const page = await parse(response);
-  if (response.ok && !isPost && !getDialog() && isOtherVersion(page)) {
+  const page = parse(response.html);
+  if (response.status === 200 && !isPost && !getDialog() && isOtherVersion(page)) {
     location.assign(response.url);
     return true;
   }
-  const isForm = response.status < 500 && page.querySelector("#main .dialog--here, #main form[method=post]");
-  if (page.getElementById("main") && (response.ok || response.status === 422 || isForm)) {
+  if (canShow(response.status, page)) {
     await showPage(page, response.url);
   } else {
     tokenMayBeStale ||= response.status === 403;
@@ -93,12 +88,16 @@ function setBusy(elements) {
 async function load(trigger, url, body) {
   if (busy) return;
   setBusy([trigger, getDialog()].filter(Boolean));
-  const title = trigger.textContent.trim().replace(/…$/, "") || "Error";
+  const title = getLabel(trigger) || "Error";
   const signal = getPageSignal();
   let isLeaving = false;
   try {
     if (body && tokenMayBeStale) await refreshToken(body);
-    isLeaving = await handleResponse(await request(url, body && { method: "POST", body }), title, Boolean(body));
+    const sent = request(url, body);
+    if (body) watchSubmission(title, sent);
+    const response = await sent;
+    signal.throwIfAborted();
+    isLeaving = await handleResponse(response, title, Boolean(body));
   } catch (error) {
     if (signal.aborted) return;
     console.warn(error);

@@ -1,7 +1,7 @@
 // When the server rejects a form, merge its error messages into the page and keep all input, including passwords.
 
 import "./search_select.js";
-import { morph } from "./morph.js";
+import { merge } from "./merge.js";
 import { showToast } from "./toasts.js";
 
 document.addEventListener("htmx:beforeSwap", (event) => {
@@ -9,11 +9,9 @@ document.addEventListener("htmx:beforeSwap", (event) => {
   if (isError || !requestConfig.elt.matches("form[data-keeps-typed]")) return;
   event.detail.shouldSwap = false;
   const main = document.getElementById("main");
-  morph(main, new DOMParser().parseFromString(serverResponse, "text/html").getElementById("main"));
-  window.htmx.process(main);
+  merge(main, new DOMParser().parseFromString(serverResponse, "text/html").getElementById("main"));
   const invalidField = main.querySelector("[aria-invalid=true]");
-  // Fire the same event as an htmx swap, so that confirm.js disables destructive buttons until the name is typed.
-  main.dispatchEvent(new CustomEvent("htmx:load", { bubbles: true }));
+  invalidField?.closest("details")?.setAttribute("open", "");
   // Focusing scrolls the field into view, so move the focus only if the user submitted the form.
   if (requestConfig.triggeringEvent) (invalidField ?? main).focus();
 });

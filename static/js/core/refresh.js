@@ -1,8 +1,11 @@
-// Fetches the page again when its shape (the set of rows, notes and warnings) changes, and merges the differences.
+// Fetches the page again and merges the differences: when its shape (the set of notes and warnings) or the rows of a
+// list change, or when a poll's response has the event `warren:refresh` (see dashboard/core/in_place.py).
 
-import { hasEditedForm } from "./edited_forms.js";
-import { morph } from "./morph.js";
+import { isPageInUse } from "./edited_forms.js";
+import { merge } from "./merge.js";
+import { visit } from "./navigation/visit.js";
 import { getPageSignal } from "./page.js";
+import { addSheets, loadScripts } from "./page_assets.js";
 import { isInteracting } from "../common/rows.js";
 
 // Throttles refreshes of a page whose shape changes constantly.
@@ -14,20 +17,25 @@ const ERROR_DELAY_MS = 3000;
 // The page counts as outdated if a refresh takes longer than this.
 const SLOW_MS = 15_000;
 const TIMEOUT_MS = 60_000;
+const EVENT = "warren:refresh";
+const GONE_STATUSES = [403, 404];
+
+const isBanner = (key) => key === "late";
 
 function canReload() {
-  const isLivePage = document.querySelector("[data-reloadable] #main[data-topic]");
-  return isLivePage && !hasEditedForm() && !document.querySelector("dialog[open]");
+  return document.querySelector("[data-reloadable] #main[data-topic]") && !isPageInUse();
 }
 
 /**
- * Return three functions. `want(element, shape)` schedules a refresh if a subscribed element has a different shape.
- * `fetchNow()` refreshes immediately and returns whether the request succeeded. `after` is called after each refresh.
- * `isBehind()` returns whether a necessary refresh is failing or overdue. They end with the current page.
+ * Return four functions, which end with the current page. `after` is called after each refresh.
+ *   wantShape(element, shape)  schedules a refresh if a subscribed element has a different shape
+ *   want(key, version)         schedules one refresh for each version of a part. An empty version cancels it.
+ *   fetchNow()                 refreshes immediately, and returns whether the request succeeded
+ *   isBehind()                 returns whether a necessary refresh is failing or overdue
  */
 export function createPageRefresher({ after, signedOut }) {
   const pageSignal = getPageSignal();
-  // Wanted and already requested shapes, by element ID. Requesting the same shape again could loop forever.
+  // Wanted and already requested versions, by key. Requesting the same version again could loop forever.
   const wanted = new Map();
   let requested = new Map();
   let lastRequestAt = -Infinity;
@@ -35,16 +43,21 @@ export function createPageRefresher({ after, signedOut }) {
   let isFailing = false;
   let timer = 0;
 
-  function want(element, shape) {
+  function wantShape(element, shape) {
     // A page that was rendered without a shape adopts the first one it receives.
     if (shape && !element.dataset.shape) element.dataset.shape = shape;
-    if (!shape || element.dataset.shape === shape) {
-      wanted.delete(element.id);
+    want(element.id, element.dataset.shape === shape ? "" : shape);
+  }
+
+  function want(key, version) {
+    if (!version) {
+      wanted.delete(key);
+      requested.delete(key);
       if (!wanted.size) isFailing = false;
       return;
     }
-    wanted.set(element.id, shape);
-    if (requested.get(element.id) !== shape) scheduleRefresh();
+    wanted.set(key, version);
+    if (requested.get(key) !== version) scheduleRefresh();
   }
 
   function scheduleRefresh() {
@@ -59,9 +72,11 @@ export function createPageRefresher({ after, signedOut }) {
     inFlight = true;
     lastRequestAt = performance.now();
     requested = new Map(wanted);
+    // The poll repeats the event for as long as it is on the page.
+    wanted.delete(EVENT);
     isFailing = !(await fetchNow());
     inFlight = false;
-    if ([...wanted].some(([id, shape]) => requested.get(id) !== shape)) scheduleRefresh();
+    if ([...wanted].some(([key, version]) => requested.get(key) !== version)) scheduleRefresh();
   }
 
   async function fetchNow() {
@@ -72,7 +87,10 @@ export function createPageRefresher({ after, signedOut }) {
       const response = await fetch(location.href, { headers, signal, cache: "no-store" });
       const html = await response.text();
       if (pageSignal.aborted) return false;
-      if (response.redirected && new URL(response.url).pathname !== location.pathname) signedOut();
+      const hasMoved = response.redirected && new URL(response.url).pathname !== location.pathname;
+      if (requested.has(EVENT) && (hasMoved || GONE_STATUSES.includes(response.status))) {
+        if (!isPageInUse()) visit(response.url);
+      } else if (hasMoved) signedOut();
       // The user changed a filter in the meantime, so this response is outdated.
       else if (location.search !== query) requested.clear();
       else if (response.ok) patchPage(html);
@@ -91,8 +109,9 @@ export function createPageRefresher({ after, signedOut }) {
 
   function patchPage(html) {
     const fresh = new DOMParser().parseFromString(html, "text/html");
+    const isSameContext = fresh.body.dataset.context === document.body.dataset.context;
     // Nobody clicks on a wall display, so this is how it gets the styles and scripts of an upgrade.
-    if (fresh.body.dataset.context !== document.body.dataset.context && canReload()) {
+    if (!isSameContext && canReload()) {
       location.reload();
       return;
     }
@@ -102,12 +121,14 @@ export function createPageRefresher({ after, signedOut }) {
       skipped = true;
       return true;
     };
-    for (const selector of [".side", "#main", ".foot"]) {
+    // A GET doesn't return what a POST did, such as peeked messages or a new password.
+    const isOnlyBanner = document.querySelector("#main[data-posted]") && [...requested.keys()].every(isBanner);
+    for (const selector of [".side", ".foot", isOnlyBanner ? "#late" : "#main"]) {
       const old = document.querySelector(selector);
       const updated = fresh.querySelector(selector);
       // Keep the connection indicator, which is set by live.js and not rendered by the server.
       updated?.querySelector("#live-state")?.replaceWith(old.querySelector("#live-state")?.cloneNode(true) ?? "");
-      if (old && updated) morph(old, updated, shouldSkip);
+      if (old && updated) merge(old, updated, shouldSkip);
     }
     if (skipped) {
       // A table was skipped because the user is interacting with it, so the page doesn't have the wanted shape yet.
@@ -115,10 +136,8 @@ export function createPageRefresher({ after, signedOut }) {
       requested.clear();
       lastRequestAt += INTERACTION_DELAY_MS;
     }
-    const main = document.getElementById("main");
-    window.htmx?.process(main);
-    // Fire the same event as an htmx swap, so that confirm.js disables destructive buttons until the name is typed.
-    main.dispatchEvent(new CustomEvent("htmx:load", { bubbles: true }));
+    // New content may need other styles and scripts.
+    if (isSameContext) Promise.all([addSheets(fresh), loadScripts(fresh)]).catch(console.warn);
     after();
   }
 
@@ -126,5 +145,7 @@ export function createPageRefresher({ after, signedOut }) {
     return isFailing || (inFlight && performance.now() - lastRequestAt > SLOW_MS);
   }
 
-  return { want, fetchNow, isBehind };
+  document.addEventListener(EVENT, () => want(EVENT, performance.now()), { signal: pageSignal });
+
+  return { wantShape, want, fetchNow, isBehind };
 }

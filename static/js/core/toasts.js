@@ -1,4 +1,4 @@
-// Shows a toast when an htmx request fails. The page keeps its current content.
+// Shows messages in a corner, where they outlast the page: failed htmx requests, and the results of submissions.js.
 
 const DURATION_MS = 8000;
 
@@ -23,6 +23,30 @@ export function showToast(message) {
   toast.append(icon, text);
   getContainer().append(toast);
   setTimeout(() => toast.remove(), DURATION_MS);
+}
+
+/** Show the callouts of shell/result.html until the user dismisses them. */
+export function showResults(callouts) {
+  for (const callout of callouts) {
+    // An Undo button must not be offered twice.
+    callout.addEventListener("submit", () => setTimeout(() => callout.remove()));
+    getContainer().append(callout);
+  }
+}
+
+/** Show a result. Its `action` has a `text`, and either an `href` or a function `run`. */
+export function showResult(tone, message, action) {
+  const callout = document.getElementById("result-tones").content.querySelector(`.callout--${tone}`).cloneNode(true);
+  const text = callout.querySelector("p");
+  text.textContent = message;
+  if (action) {
+    const button = document.createElement(action.href ? "a" : "button");
+    Object.assign(button, { className: "btn btn--s", href: action.href, onclick: action.run });
+    button.textContent = action.text;
+    button.dataset.dismiss = "";
+    text.after(button);
+  }
+  showResults([callout]);
 }
 
 document.addEventListener("click", ({ target }) => {

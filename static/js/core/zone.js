@@ -2,7 +2,7 @@
 // that was rendered in another zone is reloaded once, unless reloading would resubmit a form or lose input.
 
 import { setCookie } from "./cookies.js";
-import { hasEditedForm } from "./edited_forms.js";
+import { hasEditedForm, isPageInUse } from "./edited_forms.js";
 import { onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
 import { showToast } from "./toasts.js";
@@ -46,6 +46,6 @@ otherTabs.addEventListener("message", ({ data: choice }) => {
   // The message can arrive before the other tab's cookie does.
   setCookie("warren_zone", choice, YEAR_S);
   // Updates to a live page would mix the two zones.
-  if (document.querySelector("[data-topic]:not(#late)")) applyZone();
+  if (document.querySelector("[data-topic]:not(#late)") && !isPageInUse()) applyZone();
 });
 onPage(applyZone);

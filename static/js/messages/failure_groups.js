@@ -33,8 +33,8 @@ function countChecked() {
 }
 
 document.addEventListener("change", countChecked);
-// Browsers restore checkboxes after Back.
-window.addEventListener("pageshow", countChecked);
+// Checkboxes stay selected after Back and after a refresh.
+for (const name of ["pageshow", "htmx:load"]) window.addEventListener(name, countChecked);
 
 function markOpenMessage() {
   const links = [...document.querySelectorAll(".scan__messages .messages__to")];

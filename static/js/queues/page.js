@@ -2,32 +2,12 @@
 
 import { onPage } from "../core/page.js";
 
-// A periodic reload must not take away the focus or a text selection.
-function isInteracting() {
-  const selection = document.getSelection();
-  return [...document.querySelectorAll("#asked, #binding-summary")].some(
-    (element) =>
-      element.contains(document.activeElement) ||
-      (selection && !selection.isCollapsed && element.contains(selection.anchorNode)),
-  );
-}
-
 function keepCurrent(section, signal) {
-  let periodic = false;
-
-  function reload(isPeriodic) {
-    periodic = isPeriodic;
-    globalThis.htmx?.trigger(section, "warren:ask");
-  }
-
-  const intervalMs = Number(section.dataset.askEvery) * 1000;
-  const timer = setInterval(() => document.hidden || isInteracting() || reload(true), intervalMs);
+  const reload = () => globalThis.htmx?.trigger(section, "warren:ask");
+  const timer = setInterval(() => document.hidden || reload(), Number(section.dataset.askEvery) * 1000);
   signal.addEventListener("abort", () => clearInterval(timer));
-  section.addEventListener("htmx:beforeSwap", (event) => {
-    if (periodic && isInteracting()) event.detail.shouldSwap = false;
-  });
   // refresh.js sends this event when it redraws the page because the queue’s status has changed.
-  document.addEventListener("htmx:load", (event) => event.target.id === "main" && reload(false), { signal });
+  document.addEventListener("htmx:load", (event) => event.target.id === "main" && reload(), { signal });
 }
 
 onPage((signal) => {

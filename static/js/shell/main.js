@@ -11,7 +11,6 @@ import "../messages/message_pane.js";
 import "../core/navigation/links.js";
 import "./palette.js";
 import "./pins.js";
-import "../core/polling.js";
 import "../queues/page.js";
 import "../messages/reading.js";
 import "../messages/replay_dialog.js";

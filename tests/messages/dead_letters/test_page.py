@@ -84,7 +84,7 @@ def test_replay_button_requires_permission_on_the_vhost(shop: Broker) -> None:
 def test_query_string_filters_and_sorts_the_list(shop: Broker, query: str, expected: list[str]) -> None:
     user = make_user("v", Role.VIEWER)
     assert parse_queue_names(get_page(user, f"/dead-letters?{query}")) == expected
-    assert parse_queue_names(get_page(user, f"/brokers/{shop.pk}/dead-letters?{query}&part=rows")) == expected
+    assert parse_queue_names(get_page(user, f"/brokers/{shop.pk}/dead-letters?{query}")) == expected
 
 
 def test_shows_queues_that_lose_dead_letters(shop: Broker) -> None:

@@ -47,7 +47,7 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
         assert admin.post(page.replace("/queue?", "/scan?")).status_code == 302
     assert "Starting the peek" in fetch_page_text(admin, page)
     assert [job.detail for job in run_scan_jobs()] == ["Grouped 200 messages."]
-    assert admin.get(page.replace("/queue?", "/scan/progress?"))["HX-Refresh"] == "true"
+    assert admin.get(page.replace("/queue?", "/scan/progress?"))["HX-Trigger"] == "warren:refresh"
     assert len(shop.take("dead")) == 200
     Broker.objects.update(management_url="http://127.0.0.1:1")
 

@@ -137,7 +137,6 @@ def test_vhost_viewer_sees_no_other_vhosts() -> None:
     assert "2 queues on shop, 32,949 ready. 1 queue has a backlog and no consumers." in plain(page)
     assert client.get(build_queue_list_url(veiled.pk)).status_code == 404
     assert client.get(build_queue_list_url(999)).status_code == 404
-    assert client.get(f"{build_queue_list_url(veiled.pk)}?part=rows").status_code == 404
 
 
 def test_vhost_viewer_sees_no_node_names() -> None:
@@ -209,16 +208,6 @@ def test_restoring_htmx_history_returns_the_full_page() -> None:
         **{"HX-Request": "true", "HX-Target": "queues-table", "HX-History-Restore-Request": "true"},
     )
     assert "<html" in page
-
-
-def test_rows_url_returns_only_the_rows() -> None:
-    broker = polled()
-    client = signed_in(make_user("v", Role.VIEWER))
-    page = text(client, build_queue_list_url(broker.pk, name="orders", cols="ready"))
-    url = unescape(re.search(r'data-rows-url="([^"]+)"', page)[1])  # type: ignore[index]
-    rows = text(client, url)
-    assert rows.lstrip().startswith("<tr data-row=")
-    assert extract_queue_names(rows) == ["orders"]
 
 
 def test_list_shows_the_selected_columns() -> None:
@@ -387,7 +376,7 @@ def test_queue_list_has_a_fixed_query_count() -> None:
     client = signed_in(make_user("v", Role.VIEWER))
     asked = {}
     one = build_queue_list_url(Broker.objects.earliest("id").pk)
-    for address in ("/queues", "/queues?part=rows", one):
+    for address in ("/queues", one):
         text(client, address)
         with CaptureQueriesContext(connection) as found:
             text(client, address)
@@ -395,7 +384,6 @@ def test_queue_list_has_a_fixed_query_count() -> None:
             query["sql"] for query in found if "session" not in query["sql"] and "accounts_" not in query["sql"]
         ]
     # Brokers, firing alerts and two for owners. Each broker adds its snapshot, its findings and their age.
-    # A full page adds the shell's queries, and one for a broker's polling.
-    assert len(asked["/queues?part=rows"]) == 4 + 3 * 3
+    # The shell adds its queries, and one for a broker's polling.
     assert len(asked["/queues"]) == 4 + 3 * 3 + 2
     assert len(asked[one]) == 4 + 3 + 2 + 1

@@ -21,9 +21,9 @@ def render_main(inner: str, **more: str) -> str:
     return f'<main id="main" data-topic="fleet" data-params="{{}}"{attributes}>{inner}</main>'
 
 
-def render_table(keys: str, url: str = "") -> str:
+def render_table(keys: str, *, rows_vary: bool = False) -> str:
     rows = "".join(f'<tr data-row="{key}"><td><input type="checkbox">{key}</td></tr>' for key in keys)
-    at = f' data-rows-url="{url}"' if url else ""
+    at = " data-rows-vary" if rows_vary else ""
     return render_main(
         f'<section class="card"><div class="tw"><table><tbody data-rows{at}>{rows}</tbody></table></div></section>'
         '<p id="aside">Elsewhere</p>'

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 from playwright.sync_api import expect
 
@@ -47,32 +45,25 @@ def test_reordering_waits_while_user_interacts_with_rows(how: str, server: FakeS
 
 
 def test_rows_are_refetched_when_added_or_removed(server: FakeServer, bare_page: Show) -> None:
-    page = bare_page(render_table("abc", url="/rows"))
-    asked: list[str] = []
-
-    def serve_rows(route: Any) -> None:
-        asked.append(route.request.headers.get("hx-request", ""))
-        body = "".join(f'<tr data-row="{key}"><td><b data-live="{key}">old</b></td></tr>' for key in "xab")
-        route.fulfill(body=body, content_type="text/html")
-
-    page.route(f"{HOST}/rows", serve_rows)
+    page = bare_page(render_table("abc", rows_vary=True))
+    new = render_table("xab", rows_vary=True).replace(">x<", '><b data-live="x">old</b><')
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=new, content_type="text/html"))
     page.evaluate("document.querySelector('tr[data-row=a]').mark = 'kept'")
     server.wait_for("subscribe")
     server.send("state", cells={"x": make_cell("new")}, order=list("xab"))
     expect(page.locator("tr[data-row=x] b")).to_have_text("new")
     assert page.evaluate(ROWS) == "xab"
     assert page.evaluate("document.querySelector('tr[data-row=a]').mark") == "kept"
-    assert asked == ["true"]
 
 
 def test_failed_row_fetch_is_retried(server: FakeServer, bare_page: Show, complaints: BrowserErrors) -> None:
-    page = bare_page(render_table("abc", url="/rows"))
-    answers = [{"status": 503}, {"body": "".join(f'<tr data-row="{key}"></tr>' for key in "xab")}]
-    page.route(f"{HOST}/rows", lambda route: route.fulfill(content_type="text/html", **answers.pop(0)))
+    page = bare_page(render_table("abc", rows_vary=True))
+    answers = [{"status": 503}, {"body": render_table("xab", rows_vary=True)}]
+    page.route(f"{HOST}/", lambda route: route.fulfill(content_type="text/html", **answers.pop(0)))
     server.wait_for("subscribe")
     server.send("state", cells={}, order=list("xab"))
     wait_until(lambda: page.evaluate(ROWS) and complaints.found, 30, "the first request fails")
-    page.clock.run_for(1200)
+    page.clock.run_for(5200)
     server.send("change", cells={"x": make_cell("1")})
     expect(page.locator("tr[data-row=x]")).to_have_count(1)
     complaints.clear()
@@ -90,16 +81,16 @@ def test_failed_page_fetch_is_retried(server: FakeServer, bare_page: Show, compl
 
 
 def test_rows_are_not_refetched_in_a_loop(server: FakeServer, bare_page: Show) -> None:
-    page = bare_page(render_table("abc", url="/rows"))
+    page = bare_page(render_table("abc", rows_vary=True))
     asked: list[str] = []
-    page.route(f"{HOST}/rows", lambda route: (asked.append("x"), route.fulfill(body="", content_type="text/html")))
+    page.route(f"{HOST}/", lambda route: (asked.append("x"), route.fulfill(body="", content_type="text/html")))
     server.wait_for("subscribe")
     server.send("state", cells={}, order=list("xab"))
     server.send("change", cells={"x": make_cell("1")})
     wait_until(lambda: page.evaluate(ROWS) is not None and asked, 30, "the rows are fetched")
-    page.clock.run_for(1500)
+    page.clock.run_for(2500)
     server.send("change", cells={"x": make_cell("2")})
-    page.clock.run_for(1500)
+    page.clock.run_for(2500)
     assert asked == ["x"]
 
 

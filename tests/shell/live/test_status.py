@@ -131,9 +131,9 @@ def test_page_that_cannot_fetch_its_stale_data_warning_is_not_live(
 def test_page_that_cannot_fetch_new_rows_is_not_live(
     server: FakeServer, bare_page: Show, complaints: BrowserErrors
 ) -> None:
-    page = bare_page(render_table("a", url="/rows"))
-    responses = [{"status": 500}, {"body": '<tr data-row="b"></tr>'}]
-    page.route(f"{HOST}/rows", lambda route: route.fulfill(content_type="text/html", **responses.pop(0)))
+    page = bare_page(render_table("a", rows_vary=True))
+    responses = [{"status": 500}, {"body": render_table("b", rows_vary=True)}]
+    page.route(f"{HOST}/", lambda route: route.fulfill(content_type="text/html", **responses.pop(0)))
     server.wait_for("subscribe")
     server.send("state", order=["b"])
     expect(page.locator("#live-state")).to_have_text("Page is outdated")

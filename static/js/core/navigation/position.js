@@ -1,4 +1,6 @@
-// The parts of the user's position on a page that the browser doesn't restore: the focus, and scrolled tables.
+// The parts of the user's position on a page that the browser doesn't restore: input, focus and scrolled tables.
+
+import { readDrafts, restoreDrafts } from "../edited_forms.js";
 
 const listTables = () => [...document.querySelectorAll("#main .tw")];
 const findVisible = (selector) => [...document.querySelectorAll(selector)].find((node) => node.checkVisibility());
@@ -11,11 +13,13 @@ function describeFocus() {
 }
 
 export function readPosition() {
-  return { focus: describeFocus(), tables: listTables().map((table) => [table.scrollLeft, table.scrollTop]) };
+  const tables = listTables().map((table) => [table.scrollLeft, table.scrollTop]);
+  return { focus: describeFocus(), tables, drafts: readDrafts() };
 }
 
 /** Without a position, start at the beginning of the content. */
-export function restorePosition({ focus = "", tables = [] } = {}) {
+export function restorePosition({ focus = "", tables = [], drafts } = {}) {
+  if (drafts?.size) restoreDrafts(drafts);
   const target = (focus && findVisible(focus)) || findVisible("[autofocus]") || document.getElementById("main");
   target.focus({ preventScroll: true });
   const shown = listTables();

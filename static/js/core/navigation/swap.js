@@ -17,9 +17,9 @@ export function swapPage(page, position) {
   for (const element of page.querySelectorAll("noscript")) element.remove();
   document.title = page.title;
   for (const { name, value } of page.body.attributes) body.setAttribute(name, value);
-  // The icons are the same on every page.
+  // The icons are the same on every page, and results stay until they are dismissed.
   page.querySelector(".sprite").remove();
-  for (const node of [...body.childNodes]) if (!node.matches?.(".sprite")) node.remove();
+  for (const node of [...body.childNodes]) if (!node.matches?.(".sprite, .toasts")) node.remove();
   body.append(...page.body.childNodes);
   if (sidebarScroll) body.querySelector(".side")?.scrollTo(0, sidebarScroll);
   position();
@@ -31,7 +31,7 @@ export function swapPage(page, position) {
 document.addEventListener("htmx:beforeRequest", (event) => {
   if (getPageSignal().aborted) event.preventDefault();
 });
-// A late response must not change the next page or its URL. A POST still completes, because it may change something.
+// A late response must not change the next page or its URL. A POST still completes: see submissions.js.
 document.addEventListener("htmx:beforeSend", ({ detail: { xhr, requestConfig } }) => {
   const signal = getPageSignal();
   const abandon = () => {

@@ -1,7 +1,6 @@
 // Opens pages in place, so that the modules, Plotly and the socket stay alive. Whenever that isn't possible, the
 // browser loads the page itself. Pages are never cached: Back fetches the page again.
 
-import { hasEditedForm } from "../edited_forms.js";
 import { endPage, getPageSignal } from "../page.js";
 import { loadScripts, prepareSheets } from "../page_assets.js";
 import { fetchPage, forgetPrefetchedPage } from "./fetch_page.js";
@@ -19,9 +18,9 @@ let pending = null;
 let ownEntries = new Set();
 const positionByEntry = new WeakMap();
 
-/** Return whether the next page can open in place. Only the browser can restore a POST's response or typed input. */
+/** Return whether the next page can open in place. Only the browser can restore a POST's response. */
 export function canLeaveInPlace() {
-  return isSupported && "reloadable" in document.body.dataset && !hasEditedForm(document.getElementById("main"));
+  return isSupported && "reloadable" in document.body.dataset;
 }
 
 /** Open a URL, like `location.assign`. Returns true if another navigation canceled this one. */

@@ -8,6 +8,7 @@
 //   handlers: { frame(frame, view) }, optional; `view` is the full state after the frame.
 
 import { basePath } from "../../core/base_path.js";
+import { isPageInUse } from "../../core/edited_forms.js";
 import { getPageSignal, onPage } from "../../core/page.js";
 import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
@@ -15,7 +16,7 @@ import { SHORT_TIMEOUT_S, SubscriptionHealth, computeBackoffMs } from "./health.
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
 import { showCells, showCharts } from "./render.js";
 import { createPageRefresher } from "../../core/refresh.js";
-import { hasOutdatedRows, setRowOrder } from "../../common/rows.js";
+import { setRowOrder } from "../../common/rows.js";
 
 // The longest delay between retries while Warren's database is unavailable.
 const DATABASE_RETRY_MS = 5_000;
@@ -251,7 +252,7 @@ function showStatus() {
   else if (document.hidden) setStatus("paused", "Paused");
   else if (!lastSeq || findSubscription((health) => health.isWaiting)) setStatus("reconnecting", "Connecting…");
   else if (document.querySelector("[data-late]")) setStatus("late", "Data is stale");
-  else if (refresher.isBehind() || hasOutdatedRows()) setStatus("late", "Page is outdated");
+  else if (refresher.isBehind()) setStatus("late", "Page is outdated");
   else setStatus("live", "Live");
 }
 
@@ -347,7 +348,7 @@ function flushFrames() {
       subscription.handlers.frame?.(frame, subscription.view);
     }
     showOrder(subscription);
-    if (subscription.element) refresher.want(subscription.element, subscription.view.shape);
+    if (subscription.element) refresher.wantShape(subscription.element, subscription.view.shape);
   }
   for (const seq of acks) send({ op: "ack", seq });
 }
@@ -358,7 +359,7 @@ function showOrder(subscription) {
     if ((body.dataset.rows || "page") !== subscription.name) continue;
     // The order covers the rows of all tables on the page. Each table selects its own rows by key prefix.
     const keys = subscription.view.order.filter((key) => key.startsWith(body.dataset.rowsOf ?? ""));
-    setRowOrder(body, keys, { swapped: reapply, signedOut: stopSignedOut });
+    setRowOrder(body, keys, (version) => refresher.want(`rows ${subscription.name} ${body.dataset.rowsOf}`, version));
   }
 }
 
@@ -369,18 +370,14 @@ function handlePageRefresh() {
     // While disconnected, the refreshed page is newer than the stored state.
     if (lostAt && subscription.health.isWaiting) subscription.view = emptyView();
   }
-  reapply();
-  const { now } = document.getElementById("main").dataset;
-  if (lostAt && now) setClock(Number(now));
-  showStatus();
-}
-
-/** Apply the stored state again after all or part of the page was re-rendered. */
-function reapply() {
+  syncSubscriptions();
   for (const subscription of subscriptions.values()) {
     showCells(subscription.view.cells);
     showOrder(subscription);
   }
+  const { now } = document.getElementById("main").dataset;
+  if (lostAt && now) setClock(Number(now));
+  showStatus();
 }
 
 // Browser events
@@ -408,6 +405,13 @@ addEventListener("pageshow", (event) => {
   if (event.persisted) connect();
 });
 document.addEventListener("htmx:afterSettle", syncSubscriptions);
+// htmx would open the sign-in page, even for a poll.
+document.addEventListener("htmx:beforeOnLoad", (event) => {
+  const { xhr, requestConfig } = event.detail;
+  if (xhr.status !== 401 || (requestConfig.triggeringEvent?.isTrusted && !isPageInUse())) return;
+  event.preventDefault();
+  stopSignedOut();
+});
 setInterval(() => {
   // In most browsers performance.now() pauses while the computer sleeps, but Date.now() doesn't.
   const slept = Date.now() - lastCheckAt > SLEEP_THRESHOLD_MS;
