@@ -50,7 +50,7 @@ def test_user_can_browse_messages_and_select_some_for_replay(
     expect(page.get_by_text("Select at least one message first.")).to_be_visible()
     page.get_by_role("checkbox", name="Select message 102").check()
     page.get_by_role("button", name="Replay selected messages…").click()
-    expect(page.get_by_role("dialog").get_by_text("1 message", exact=True)).to_be_visible()
+    expect(page.locator("#replay-summary").get_by_text("1 message", exact=True)).to_be_visible()
     expect(page.get_by_role("button", name="Replay 1 message")).to_be_enabled()
     shop.close()
 
