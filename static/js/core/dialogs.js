@@ -94,7 +94,7 @@ async function load(trigger, url, body) {
   try {
     if (body && tokenMayBeStale) await refreshToken(body);
     const sent = request(url, body);
-    if (body) watchSubmission(title, sent);
+    if (body) watchSubmission(getLabel(document.getElementById("dialog-title") ?? trigger), sent);
     const response = await sent;
     signal.throwIfAborted();
     isLeaving = await handleResponse(response, title, Boolean(body));

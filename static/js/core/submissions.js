@@ -17,7 +17,7 @@ let clockOffsetMs = 0;
 
 const parse = (html) => new DOMParser().parseFromString(html, "text/html");
 
-export const getLabel = (trigger) => trigger.textContent.trim().replace(/\s+/g, " ").replace(/…$/, "");
+export const getLabel = (node) => (node.ariaLabel ?? node.textContent).trim().replace(/\s+/g, " ").replace(/…$/, "");
 export const isSignIn = (url) => url.pathname === document.getElementById("dialog-error").dataset.signIn;
 
 function remember(label, formPage) {
