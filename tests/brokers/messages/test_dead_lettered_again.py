@@ -16,7 +16,7 @@ from tests.support.cases import all_cases
     [
         ({"sent": 9}, "Sent the first 9 messages. Confirm"),
         ({"sent": 9, "came_back": 0}, "9 messages. Confirm"),
-        ({"sent": 1, "came_back": 1}, "1 message. The message failed again. Confirm"),
+        ({"sent": 1, "came_back": 1}, "the first message. The message failed again. Confirm"),
         ({"sent": 9, "came_back": 2}, "So far, 2 of them failed again. Confirm"),
     ],
 )
