@@ -9,6 +9,7 @@ from brokers.core.units.patterns import explain_near_miss, explain_pattern_mista
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.selection import NameSelection, decode_queue_detail, is_dead_letter_detail, is_work_queue
+from brokers.registry.slots import KnownObject
 
 # In place of a kind: queues, exchanges and nodes.
 ANY_KIND = "object"
@@ -24,11 +25,17 @@ class PatternCheck:
     A warning quotes only the patterns, and depends only on what lies within the broker and vhost patterns. It is
     therefore safe for any user who has access to everything that those two patterns can match. For other users, pass
     their `brokers` and `can_see_vhost`, which gets None for an object outside any vhost.
+
+    `list_queues` returns those of a broker's queues whose settings replace the stored ones.
     """
 
     def __init__(
-        self, brokers: Iterable[Broker] | None = None, can_see_vhost: Callable[[int, str | None], bool] | None = None
+        self,
+        brokers: Iterable[Broker] | None = None,
+        can_see_vhost: Callable[[int, str | None], bool] | None = None,
+        list_queues: Callable[[int], Iterable[KnownObject]] = lambda _broker_id: (),
     ) -> None:
+        self._list_queues = list_queues
         self._brokers = {one.name: one.pk for one in (Broker.objects.only("name") if brokers is None else brokers)}
         self._can_see_vhost = can_see_vhost or (lambda _broker_id, _vhost: True)
         self._objects: dict[tuple[int, str], dict[str, _Details]] = {}
@@ -74,6 +81,9 @@ class PatternCheck:
             rows = BrokerObject.objects.filter(broker_id=broker_id, kind=kind, gone_ms=None)
             for vhost, name, detail in rows.values_list("vhost", "name", "detail"):
                 by_vhost.setdefault(name if kind == "vhost" else vhost, {})[name] = bytes(detail)
+            for queue in self._list_queues(broker_id) if kind == "queue" else ():
+                if queue.name in by_vhost.get(queue.vhost, ()):
+                    by_vhost[queue.vhost][queue.name] = queue.detail
             self._objects[broker_id, kind] = {
                 vhost: details for vhost, details in by_vhost.items() if self._can_see_vhost(broker_id, vhost or None)
             }
