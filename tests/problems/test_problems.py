@@ -252,3 +252,17 @@ def test_a_backlogs_growth_is_measured_from_when_it_began(clock) -> None:
         append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=clock.now_ms, cadence_ms=60_000)
     [row] = list_problem_rows()
     assert "(+85 in the last 2 min)" in row.detail
+
+
+@pytest.mark.parametrize(
+    ("severity", "title", "detail"),
+    [
+        ("warning", "No consumers", "500 messages waiting. The rule “Ready above 20 messages” is firing."),
+        ("critical", "Ready above 20 messages", "No consumers. 500 messages waiting."),
+    ],
+)
+def test_a_threshold_replaces_the_title_only_if_it_is_more_severe(severity: str, title: str, detail: str) -> None:
+    broker = store_poll(queue_without_consumers("a", "orders", 500))
+    rule = make_rule("Ready above 20 messages", measure="ready", above=20, for_ms=10_000, severity=severity)
+    fire_alert(rule, broker, "a", "orders")
+    assert [(row.title, row.detail) for row in list_problem_rows()] == [(title, detail)]

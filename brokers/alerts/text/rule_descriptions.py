@@ -52,6 +52,8 @@ class ConditionText:
     test: str
     duration: str
     noise_floor: str = ""
+    # The duration also applies to the test's alternative, such as "or gone".
+    has_alternative: bool = False
 
 
 def format_rule_condition(rule: Rule) -> ConditionText:
@@ -61,9 +63,12 @@ def format_rule_condition(rule: Rule) -> ConditionText:
         seconds += rule.above or 0
         return ConditionText("No response from broker", formats.format_duration(seconds) if seconds else "")
     test = _get_problem_title(rule) or (_format_comparison(rule) if _has_threshold(rule) else describe_condition(rule))
-    test += _describe_missing_option(rule)
+    alternative = _describe_missing_option(rule)
     return ConditionText(
-        f"{test[:1].upper()}{test[1:]}", formats.format_duration(seconds) if seconds else "", describe_noise_floor(rule)
+        f"{test[:1].upper()}{test[1:]}{alternative}",
+        formats.format_duration(seconds) if seconds else "",
+        describe_noise_floor(rule),
+        has_alternative=bool(alternative),
     )
 
 

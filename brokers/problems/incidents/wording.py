@@ -45,10 +45,16 @@ def describe_problem(facts: BrokerFacts, problem: Problem, occurrence: Occurrenc
     title, detail = describe_detection(facts, problem)
     if alert is None:
         return title, detail
-    detail = detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
-    if alert.rule.measure in _THRESHOLD_METRICS or alert.missing:
-        detail += f" {_describe_alert(facts, problem, alert)}"
-    return problem.title, detail
+    is_threshold = alert.rule.measure in _THRESHOLD_METRICS
+    if is_threshold and problem.detection and problem.finding.severity == alert.severity:
+        # The threshold is only a symptom of what Warren detected.
+        detail += f" The rule “{alert.rule.name}” is firing."
+    else:
+        detail = detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
+        title = problem.title
+    if is_threshold or alert.missing:
+        detail += f" {_describe_alert(facts, problem, alert, known=f'{title} {detail}')}"
+    return title, detail.strip()
 
 
 def describe_detection(facts: BrokerFacts, problem: Problem) -> tuple[str, str]:
@@ -75,25 +81,28 @@ def get_advice(problem: Problem) -> str:
     return problem.finding.advice if problem.finding else ""
 
 
-def _describe_alert(facts: BrokerFacts, problem: Problem, alert: AlertReport) -> str:
+def _describe_alert(facts: BrokerFacts, problem: Problem, alert: AlertReport, known: str = "") -> str:
+    """Describe an alert's condition and value, unless the text `known` already has them."""
     rule = alert.rule
     condition = describe_condition_with_duration(rule)
     if alert.missing and alert.state != AlertPhase.RECOVERING:
         condition = describe_missing(rule, alert.slot, alert.missing)
     elif rule.sum:
         condition += f", across {describe_selection(rule)}"
-    parts = [f"{condition[:1].upper()}{condition[1:]}."]
+    is_named = condition.partition(" for ")[0].casefold() in known.casefold()
+    parts = [] if is_named else [f"{condition[:1].upper()}{condition[1:]}."]
     if threshold := describe_effective_threshold(rule, facts.id, alert.slot, facts.at_ms or 0):
         parts.append(threshold)
     if rule.is_aggregated:
         value = math.nan if alert.aggregate is None else alert.aggregate
     else:
         value = get_current_value(facts.snapshot, Kind(rule.kind), alert.slot, get_metric_name_to_display(rule.measure))
-    if facts.has_fresh_data and not math.isnan(value) and (text := format_current_metric_value(rule, value)):
+    text = format_current_metric_value(rule, value) if facts.has_fresh_data and not math.isnan(value) else ""
+    if text and f" {text} waiting" not in known:
         label = "Current average" if rule.window_ms else "Current value"
         parts.append(f"{format_quantity(value, 'message')} ready." if rule.states else f"{label}: {text}.")
     if problem.status is ProblemStatus.SUPPRESSED and alert.cause:
-        parts.append(f"Suppressed by “{alert.cause}”.")
+        parts.append(f"Caused by “{alert.cause}”, which was sent instead.")
     return " ".join(parts)
 
 
