@@ -69,8 +69,9 @@ class ProblemRouter:
         if not self.catch_all:
             reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
             reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
-            is_only_channel = Channel.objects.count() == 1
-            self.catch_all = [one for one in self._channels if one.name not in reserved or is_only_channel]
+            stand_ins = [channel for channel in self._channels if not channel.explicit_routing]
+            is_only_channel = Channel.objects.filter(explicit_routing=False).count() == 1
+            self.catch_all = [one for one in stand_ins if one.name not in reserved or is_only_channel]
 
     def choose_channels(self, severity: str, owner: Team | None) -> NotificationRoute:
         """Choose the owner's channels, or else the fallback channels, or else those without a special purpose."""

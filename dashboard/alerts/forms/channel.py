@@ -33,7 +33,8 @@ class ChannelForm(Form):
     least = fields.OpenChoice("Severities", choices=_LEAST)
     problems = fields.Checkbox(
         "Send problem notifications",
-        "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",
+        "Includes what Warren detects without a rule, such as failing consumers, if this is a team’s channel or a "
+        "fallback channel.",
     )
     message_text = fields.Checkbox(
         "Include message text",
@@ -42,8 +43,7 @@ class ChannelForm(Form):
     )
     fallback = fields.Checkbox(
         "Use as a fallback channel",
-        "Problems and alerts that have no team or rule channel go here. Warren also notifies you here if "
-        "another notification channel fails.",
+        "Gets every problem that has no team or rule channel, and Warren’s own problems.",
     )
     enabled = fields.Checkbox("Enabled")
 
@@ -72,6 +72,8 @@ class ChannelForm(Form):
         data, settings = self.cleaned_data, self._get_settings()
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or Severity.NOTICE
+        if self.channel is None:
+            columns["explicit_routing"] = True
         try:
             self.channel = acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:
@@ -87,8 +89,8 @@ class InlineChannelForm(ChannelForm):
 
     prefix = "channel"
     name = fields.Name("Channel name", example="Optional", mono=False, attrs={"maxlength": 200})
-    fallback = fields.Checkbox("Also send detected problems, and alerts without a channel")
-    send_test = fields.Checkbox("Send a test notification")
+    fallback = fields.Checkbox("Also send all other problems here")
+    send_test = fields.Checkbox("Send a test")
 
     @classmethod
     def from_data(cls, data: QueryDict, *, is_submitted: bool = True) -> InlineChannelForm | None:

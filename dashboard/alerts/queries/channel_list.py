@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import datetime as dt
 from dataclasses import dataclass
+from itertools import chain
 
 from django.db.models import Count
 
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import describe_channel_destination
-from brokers.alerts.models import Channel, Notification
+from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.text import formats
+from brokers.teams.models import Team
+from brokers.teams.routing import list_general_channels
 
 # The color of a state is named after its icon, except for these.
 _TONES = {"paused": "idle", "queued": "idle"}
@@ -26,6 +29,9 @@ class ChannelRow:
     icon: str
     says: str
     waiting: int
+    # Also true for a channel that stands in for a missing fallback channel.
+    is_fallback: bool
+    is_unused: bool
 
     @property
     def tone(self) -> str:
@@ -37,25 +43,37 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
     """Return a row for each channel, failing channels first."""
     due = Notification.objects.filter(outcome=Notification.Outcome.DUE).order_by().values_list("channel_id")
     waiting = dict(due.annotate(number=Count("pk")))
-    rows = [
-        _build_channel_row(channel, waiting.get(channel.pk, 0), zone, now_ms)
-        for channel in Channel.objects.order_by("name")
-    ]
+    channels = list(Channel.objects.order_by("name"))
+    general = list_general_channels([channel for channel in channels if channel.enabled])
+    users = chain(*(model.objects.values_list("notify", "escalate_to") for model in (Team, Rule)))
+    selected = {name for notify, escalate_to in users for name in (*notify, *escalate_to)}
+    rows = []
+    for channel in channels:
+        icon, says = _describe_state(channel, zone, now_ms)
+        is_fallback = channel.fallback or channel in general
+        rows.append(
+            ChannelRow(
+                channel=channel,
+                kind=KINDS[channel.kind].label if channel.kind in KINDS else channel.kind,
+                receiver=describe_channel_destination(channel),
+                icon=icon,
+                says=says,
+                waiting=waiting.get(channel.pk, 0),
+                is_fallback=is_fallback,
+                is_unused=not is_fallback and channel.name not in selected,
+            )
+        )
     return sorted(rows, key=lambda row: not row.channel.last_error)
 
 
-def _build_channel_row(channel: Channel, waiting: int, zone: dt.tzinfo, now_ms: int) -> ChannelRow:
+def _describe_state(channel: Channel, zone: dt.tzinfo, now_ms: int) -> tuple[str, str]:
+    """Return the icon and the text."""
     last = formats.format_time_of_day(channel.last_ms, zone, now_ms) if channel.last_ms else ""
     if not channel.enabled:
-        icon, says = "paused", "Disabled"
-    elif channel.has_failed_check:
-        icon, says = "warning", f"Check failed: {channel.last_error}"
-    elif channel.last_error:
+        return "paused", "Disabled"
+    if channel.has_failed_check:
+        return "warning", f"Check failed: {channel.last_error}"
+    if channel.last_error:
         since = formats.format_time_of_day(channel.failing_since_ms, zone, now_ms) if channel.failing_since_ms else last
-        icon, says = "warning", f"Failing since {since}: {channel.last_error}"
-    elif last:
-        icon, says = "ok", f"Last delivery {last}"
-    else:
-        icon, says = "queued", "Nothing sent yet"
-    kind = KINDS[channel.kind].label if channel.kind in KINDS else channel.kind
-    return ChannelRow(channel, kind, describe_channel_destination(channel), icon, says, waiting)
+        return "warning", f"Failing since {since}: {channel.last_error}"
+    return ("ok", f"Last delivery {last}") if last else ("queued", "Nothing sent yet")

@@ -30,8 +30,10 @@ def channels_page(request: HttpRequest) -> HttpResponse:
     """List the channels."""
     rights = get_request_rights(request)
     require_role(rights, Role.VIEWER)
+    rows = list_channel_rows(timezone.get_current_timezone(), clock.now_ms())
     context = {
-        "channels": list_channel_rows(timezone.get_current_timezone(), clock.now_ms()),
+        "channels": rows,
+        "has_fallback": any(row.is_fallback and row.channel.enabled for row in rows),
         "may_change": rights.is_global_admin,
     }
     return render(request, "alerts/channels.html", context)

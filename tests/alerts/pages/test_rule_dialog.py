@@ -5,9 +5,12 @@ import pytest
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.models import Channel, Rule
 from brokers.metrics.series.metrics import Kind
+from brokers.teams.models import Team
+from brokers.teams.routing import list_general_channels
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_webhook
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.pages import Page, signed_in
 
@@ -46,6 +49,8 @@ def test_each_chart_creates_a_rule_for_its_metric_and_only_this_queue(shop, admi
     assert {(rule.selection.only_name, rule.vhost, rule.broker, rule.on_missing) for rule in Rule.objects.all()} == {
         (NAME, "v", "shop", "fire_if_gone")
     }
+    Rule.objects.update(for_ms=10_000)
+    assert "For 10 s: Ready messages > 5, or gone" in Page.open(admin, "/alerts/rules").text
 
 
 def test_dialog_shows_existing_rules_and_never_overwrites_one(shop, admin):
@@ -126,3 +131,25 @@ def test_errors_keep_the_values_and_add_the_channel_once(shop, admin, refusing_u
 def test_queue_page_offers_no_dialog_to_a_viewer(shop):
     page = signed_in(make_user("vic", Role.VIEWER)).get(f"/brokers/{shop.pk}/queue", {"vhost": "v", "name": NAME})
     assert (page.status_code, "rules/threshold" in page.text) == (200, False)
+
+
+@pytest.mark.parametrize("is_from_form", [True, False])
+def test_only_a_channel_from_the_api_stands_in_for_a_missing_fallback(shop, admin, refusing_url, is_from_form):
+    make_webhook("billing-hook", refusing_url)
+    Team.objects.create(name="Billing", queues=[{"name": "pay"}], notify=["billing-hook"])
+    if is_from_form:
+        channel = {"channel-kind": "webhook", "channel-name": "new", "channel-s-url": refusing_url}
+        open_dialog(admin, shop).press("Save", **channel)
+    else:
+        api = make_api_client(make_user("ada", Role.ADMINISTRATOR))
+        api.call("POST", "/alerts/channels", {"name": "new", "kind": "webhook", "settings": {"url": refusing_url}})
+    general = list_general_channels(list(Channel.objects.all()))
+    assert [channel.name for channel in general] == ["billing-hook" if is_from_form else "new"]
+
+
+def test_channel_list_warns_until_a_channel_from_the_form_is_the_fallback(admin, refusing_url):
+    form = Page.open(admin, "/settings/notifications/new", kind="webhook")
+    listed = form.press("Save", name="ops", fallback="", **{"s-url": refusing_url})
+    assert "go to nobody" in listed.text
+    assert "No team or rule uses it" in listed.text
+    assert "nobody" not in listed.follow("ops").press("Save", fallback="1").text
