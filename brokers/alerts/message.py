@@ -87,7 +87,7 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
         """The text below the title."""
         owner, runbook = self.team and f"Owner: {self.team}", self.runbook and f"Runbook: {self.runbook}"
         note = "" if self.is_resolved or (self.advice and self.has_generic_note) else self.note
-        expect = self.expect_link and f"This is expected: {self.expect_link}"
+        expect = self.expect_link and f"Silence: {self.expect_link}"
         footer = [line for line in (self.advice, note, owner, runbook, self.link, expect) if line]
         return "\n".join([*self.lines, *([""] if footer else []), *footer])
 

@@ -16,7 +16,7 @@ from brokers.findings.levels import format_level, suggest_upper_level
 Origin = Expectation.Origin
 # A fault has already proved to be lasting or serious when it reopens.
 _REOPENED_DELAY_MS = 30_000
-_QUESTION = "Is this expected? It began before or just after the broker was added."
+_QUESTION = "Is this by design? It began before or just after the broker was added."
 
 
 def apply_expectations(expectations: Expectations, findings: Iterable[Finding]) -> list[Finding]:
@@ -37,7 +37,7 @@ def _apply(row: Expectation, finding: Finding) -> Finding:
         delay_ms = _REOPENED_DELAY_MS if finding.delay_ms is None else finding.delay_ms
         return replace(finding, detail=detail, since_ms=since_ms, delay_ms=delay_ms, is_reopened=True)
     is_question = row.origin == Origin.QUESTION
-    note = _QUESTION if is_question else f"Marked as expected by {describe_author(row)}."
+    note = _QUESTION if is_question else f"Silenced by {describe_author(row)} until it gets worse."
     verdict = Verdict(expectation_id=row.pk, is_question=is_question, severity=finding.severity, note=note)
     return replace(
         finding,
@@ -81,7 +81,9 @@ def is_more_severe(row: Expectation, finding: Finding) -> bool:
 
 def explain_excess(row: Expectation, finding: Finding) -> str:
     """Return how a finding is worse than expected, or "" if it isn't."""
-    start = "Worse than when the broker was added" if row.origin == Origin.QUESTION else "Worse than expected"
+    start = (
+        "Worse than when the broker was added" if row.origin == Origin.QUESTION else "Worse than when it was silenced"
+    )
     if is_more_severe(row, finding):
         return f"{start}: the severity rose from {row.severity} to {finding.severity}."
     is_comparable = row.up_to is None or finding.level is None or finding.unit == row.unit

@@ -18,7 +18,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     is_question: bool
     # The severity that the detector reported.
     severity: Severity
-    # Such as "Marked as expected by maya."
+    # Such as "Silenced by maya until it gets worse."
     note: str
 
 

@@ -54,7 +54,7 @@ _NEVER_BY_DESIGN = frozenset(
 def _validate_problem_code(code: str) -> str:
     if not re.fullmatch(r"[a-z][a-z0-9_.-]*[a-z0-9]", code):
         raise ValueError(
-            "Enter a problem code in lowercase, such as no_consumer. The dialog “This is expected” shows the code."
+            "Enter a problem code in lowercase, such as no_consumer. “Silence › Until it gets worse” shows the code."
         )
     if code in OUTAGES:
         raise ValueError("An outage can be expected only once. Mark it on its page, or use a silence for maintenance.")

@@ -6,18 +6,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from brokers.alerts.silences import SilenceError
-from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.problems.incidents.problem import Problem
 from dashboard.accounts.audit import Actor
+from dashboard.alerts.forms.silence_period import CUSTOM, FOR_A_TIME, UNTIL_WORSE, WEEKLY, SilencePeriodForm
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
 from dashboard.problems.actions import problems as acting
 
-CUSTOM = "custom"
-# Durations in minutes. Advice and permission findings last longer than incidents.
-_SHORT = (("30", "30 min"), ("60", "1 h"), ("240", "4 h"), ("1440", "1 d"))
-_LONG = (("1440", "1 d"), ("10080", "7 d"), ("43200", "30 d"), ("129600", "90 d"))
+# In minutes. A recommendation lasts longer than an incident.
+_LONG_DURATIONS = {"1440": "1 d", "10080": "7 d", "43200": "30 d", "129600": "90 d", CUSTOM: "Custom"}
 
 
 class AcknowledgeForm(Form):
@@ -32,36 +30,33 @@ class AcknowledgeForm(Form):
     until = fields.WholeNumber()
 
 
-class SilenceProblemForm(Form):
-    """The form for silencing a problem.
+class SilenceProblemForm(SilencePeriodForm):
+    """The form for silencing a problem. `ExpectForm` has the fields for "Until it gets worse".
 
     The user can widen the silence to cover the whole object, vhost or broker that has the problem.
     """
 
     scope = fields.Choice(choices=acting.SilenceScope.choices, required=True, initial=acting.SilenceScope.PROBLEM.value)
-    ends = fields.DateTime("End", latest=True)
-    reason = fields.Text("Reason", attrs={"maxlength": 2000, "autofocus": True})
 
-    def __init__(self, problems: Sequence[Problem], data: Mapping[str, Any] | None = None) -> None:
+    def __init__(self, problems: Sequence[Problem], data: Mapping[str, Any] | None, *, can_get_worse: bool) -> None:
         super().__init__(data)
         self.problems = problems
-        is_incident = problems[0].failed_health_check or not problems[0].is_recommendation
-        self.durations = (*(_SHORT if is_incident else _LONG), (CUSTOM, "Custom"))
-        initial = "60" if is_incident else "43200"
-        self.fields["minutes"] = fields.Choice("Duration", choices=self.durations, required=True, initial=initial)
+        self.fields["reason"].widget.attrs["autofocus"] = True
+        periods = {FOR_A_TIME: "For a time"}
+        if problems[0].failed_health_check or not problems[0].is_recommendation:
+            periods[WEEKLY] = "Every week"
+        else:
+            self.fields["minutes"] = fields.Choice(choices=_LONG_DURATIONS, initial="43200")
+        if can_get_worse:
+            periods[UNTIL_WORSE] = "Until it gets worse"
+        self.fields["period"] = fields.Choice(choices=periods, initial=FOR_A_TIME)
 
-    def clean(self) -> None:
-        """Require an end time if the user selected a custom duration."""
-        if self.cleaned_data.get("minutes") == CUSTOM and self.cleaned_data.get("ends") is None:
-            self.add_errors({"ends": "Enter a date and time."})
-
-    def save(self, actor: Actor) -> int | None:
-        """Create the silence and return its end time. On failure, add form errors and return None."""
-        data = self.cleaned_data
-        ends_ms: int = data["ends"] if data["minutes"] == CUSTOM else clock.now_ms() + int(data["minutes"]) * 60_000
+    def save(self, actor: Actor) -> bool:
+        """Create the silence, and return whether that succeeded. On failure, the errors are added to the form."""
+        scope = acting.SilenceScope(self.cleaned_data["scope"])
+        reason = self.cleaned_data["reason"]
         try:
-            acting.silence_problems(actor, self.problems, acting.SilenceScope(data["scope"]), ends_ms, data["reason"])
+            acting.silence_problems(actor, self.problems, scope, self.ends_ms, reason, weekly=self.weekly)
         except SilenceError as error:
             self.add_errors(error.problems)
-            return None
-        return ends_ms
+        return not self.errors

@@ -8,7 +8,15 @@ from functools import lru_cache
 
 from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights, Role
-from dashboard.common.links.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page, Part
+from dashboard.common.links.menu_pages import (
+    ALERT_RULES,
+    OPEN_PROBLEMS,
+    PROBLEM_HISTORY,
+    RECOMMENDATIONS,
+    TIMELINE,
+    Page,
+    Part,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,19 +60,14 @@ OVERVIEW = Section(
     own_tabs=True,
     manual="guides/monitor/overview.html",
 )
-EXPECTED = Page("Expected", "expected", "broker_expected", manual="guides/monitor/expected.html")
-SILENCES = Page("Silences", "alert_silences", "broker_alert_silences", ("alerts_silence",))
+SILENCES = Page(
+    "Silenced", "alert_silences", "broker_alert_silences", ("alerts_silence",), manual="guides/monitor/expected.html"
+)
 PROBLEMS = Section(
     "Problems",
     "alert",
     "p",
-    (
-        OPEN_PROBLEMS,
-        RECOMMENDATIONS,
-        EXPECTED,
-        SILENCES,
-        Page("History", "alert_history", "broker_alert_history"),
-    ),
+    (OPEN_PROBLEMS, SILENCES, PROBLEM_HISTORY, RECOMMENDATIONS),
     on_phone=True,
     manual="guides/monitor/problems.html",
 )
@@ -198,7 +201,7 @@ SECTIONS = (
             Page("Permissions", "access_everywhere", "access", ("access_*",), can_view_permissions, keeps_filters=True),
             Page("Users", "", "access_users", allowed=can_view_permissions, view_of="Permissions"),
             Page("Vhosts", "", "access_vhosts", allowed=can_view_permissions, view_of="Permissions"),
-            Page("Findings", "", "access_findings", allowed=can_view_permissions),
+            Page("Recommendations", "", "access_findings", allowed=can_view_permissions),
             Page(
                 "Reviews",
                 "",

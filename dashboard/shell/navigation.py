@@ -20,7 +20,6 @@ from brokers.polling.state import get_broker_state
 from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.alerts.queries.silence_list import count_silences
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.cluster.queries.collector.page import STATES
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, Page, Part
@@ -38,8 +37,8 @@ from dashboard.common.scope import (
 )
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
-from dashboard.problems.queries.expectations import count_entries
 from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
+from dashboard.problems.queries.silenced import count_silenced_rows
 from dashboard.shell import menu
 from dashboard.shell.menu import Section
 
@@ -234,12 +233,9 @@ class Navigation:
             return formats.format_count(self._problem_count.total)
         if page is RECOMMENDATIONS:
             return formats.format_count(self._problem_count.recommendations)
-        if page is menu.EXPECTED:
-            brokers = {broker_id: self._rows[broker_id] for broker_id in self._broker_ids}
-            return formats.format_count(count_entries(self.rights, brokers, self.scope.vhost))
         if page is menu.SILENCES:
-            ids = {self._rows[broker_id].name: broker_id for broker_id in self._broker_ids}
-            return formats.format_count(count_silences(self.rights, ids, self.scope.vhost, self._now_ms))
+            brokers = {broker_id: self._rows[broker_id] for broker_id in self._broker_ids}
+            return formats.format_count(count_silenced_rows(self.rights, brokers, self.scope.vhost))
         return describe_active_replays(self.rights) if page is menu.REPLAYS else ""
 
     @cached_property

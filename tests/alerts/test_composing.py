@@ -65,7 +65,7 @@ def test_many_alerts_are_grouped_into_one_notification(settings: Any) -> None:
     end_alerts(joined[1], at_ms=NOW + 7 * MINUTE, ended_by="gone")
     assert create_due_notifications(NOW + 7 * MINUTE) == 1
     assert list_notifications() == [("on-call", "firing", 500), ("on-call", "firing", 2), ("on-call", "resolved", 502)]
-    assert Notification.objects.last().message["link"] == "https://warren.example.org/alerts/history"
+    assert Notification.objects.last().message["link"] == "https://warren.example.org/history"
     assert not has_pending_notifications(NOW + 7 * MINUTE)
 
 

@@ -83,7 +83,7 @@ def test_silence_stays_in_its_vhost_and_remembers_deleted_queues(shop, olga):
     form = Page.open(signed_in(olga), "/alerts/silence", broker=shop.pk, vhost="mine")
     assert "Leave blank for all vhosts" not in form.text
     ends = (dt.datetime.now(dt.UTC) + dt.timedelta(days=1)).strftime("%Y-%m-%dT%H:%M")
-    page = form.press("Create silence", reason="Deploy", ends=ends, **TYPED)
+    page = form.press("Silence", reason="Deploy", minutes="custom", ends=ends, **TYPED)
     assert "work queues pay*, nothing except *.test in mine on shop" in page.text
     [item] = make_api_client(olga).get("/alerts/silences")["items"]
     assert item | SELECTION | {"object": ""} == item

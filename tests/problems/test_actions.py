@@ -195,9 +195,9 @@ def test_silence_can_cover_a_whole_object_or_vhost(mara: Client) -> None:
     overview = Page.open(mara, f"/brokers/{broker.pk}", vhost="a").text
     assert "3 silenced problems" in overview
     assert "No problems" not in overview
-    silences = Page.open(mara, f"/brokers/{broker.pk}/alerts/silences", vhost="a").text
+    silences = Page.open(mara, f"/brokers/{broker.pk}/silenced", vhost="a").text
     assert "All problems on orders in a on shop" in silences
-    assert "No silences" in Page.open(mara, f"/brokers/{broker.pk}/alerts/silences", vhost="b").text
+    assert "No silences" in Page.open(mara, f"/brokers/{broker.pk}/silenced", vhost="b").text
 
 
 def test_silencing_a_queue_does_not_silence_an_exchange(mara: Client) -> None:
@@ -239,3 +239,15 @@ def test_action_on_a_row_affects_only_its_problems(mara: Client) -> None:
     mara.post(f"{group.action_base_url}/silence{group.action_query_string}", SILENCE)
     store_poll(*queues, queue_without_consumers("a", "new"), broker=broker)
     assert [row.object for row in list_problem_rows()] == ["new"]
+
+
+def test_pages_have_one_silenced_status_and_the_api_keeps_its_own(mara: Client) -> None:
+    store_poll(queue_without_consumers("a", "orders", 50), queue_without_consumers("a", "mail"))
+    list_problem_rows()
+    for period in ("time", "worse"):
+        Page.open(mara, "/problems").follow("Silence…").press("Silence", period=period, reason="Known")
+    listed = Page.open(mara, "/silenced").follow("2 problems are silenced now.").text
+    assert ("orders" in listed, "mail" in listed) == (True, True)
+    for status, name in (("silenced", "orders"), ("expected", "mail")):
+        assert [one["name"] for one in mara.get("/api/v1/problems", {"status": status}).json()["items"]] == [name]
+    assert mara.get("/problems?status=resolved&vhost=a").url == "/history?vhost=a"

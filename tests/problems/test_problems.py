@@ -61,7 +61,7 @@ def test_pending_and_silenced_alerts_are_not_counted() -> None:
     client = signed_in(make_user(None, Role.VIEWER))
     text = Page.open(client, "/problems").text
     assert "1 critical, 1 warning." in text
-    assert "Not shown: 1 pending 1 silenced" in text
+    assert "Not shown: 1 not firing yet 1 silenced" in text
     overview = Page.open(client, "/").text
     assert "1 critical, 1 warning." in overview
     assert "View all 2" in overview
@@ -109,7 +109,7 @@ def test_recurring_alert_is_marked_as_muted() -> None:
         fire_alert(rule, broker, "a", "orders", state=AlertPhase.ENDED, began_ms=ended_ms - 600_000, ended_ms=ended_ms)
     fire_alert(rule, broker, "a", "orders")
     client = signed_in(make_user(None, Role.VIEWER))
-    assert "Muted as recurring" in Page.open(client, "/problems").text
+    assert "Silenced as recurring" in Page.open(client, "/problems").text
     assert "resolved by itself 3 times in 4 days" in Page.open(client, list_problem_rows()[0].url).text
 
 

@@ -233,7 +233,7 @@ def test_closed_event_names_its_acknowledgment_once(scene):
     scene.detect(build_finding("purged", is_event=True, since_ms=now_ms()))
     [row] = list_problem_rows()
     scene.acknowledge()
-    for url in (row.url, "/problems?status=resolved"):
+    for url in (row.url, "/history"):
         assert Page.open(scene.client, url).text.count("Acknowledged by mara") == 1
 
 
@@ -242,5 +242,5 @@ def test_expected_dialog_names_the_incidents_alert_that_keeps_firing(scene):
     scene.fire("Mail lag", "mail")
     scene.detect(FAILING)
     url = get_problem_url(FAILING.get_identity(scene.broker.pk))
-    dialog = Page.open(scene.client, url).follow("This is expected…")
-    assert "This marks “Failing”, which Warren detected. The alert “Lag” keeps firing." in dialog.text
+    dialog = Page.open(scene.client, url).follow("Silence…")
+    assert "This silences “Failing” on pay.a. The alert rule “Lag” keeps firing." in dialog.text

@@ -26,7 +26,12 @@ def test_advice_is_listed_and_counted_only_on_its_tab() -> None:
     response = client.get("/recommendations")
     assert [row.title for row in response.context["page"].rows] == ["Queue is not replicated"]
     nav = response.context["nav"]
-    assert [(tab.label, tab.count) for tab in nav.tabs[:2]] == [("Open", "1"), ("Recommendations", "1")]
+    assert [(tab.label, tab.count) for tab in nav.tabs] == [
+        ("Open", "1"),
+        ("Silenced", "0"),
+        ("History", ""),
+        ("Recommendations", "1"),
+    ]
     assert [link.count for link in nav.links if link.current] == ["1"]
 
 
@@ -41,3 +46,12 @@ def test_saved_filters_lead_to_recommendations() -> None:
     client = signed_in(make_user(None, Role.VIEWER))
     assert client.get("/problems?source=advice&vhost=a").url == "/recommendations?source=advice&vhost=a"
     assert "Show 1 matching recommendation" in Page.open(client, "/problems", q="replicated").text
+
+
+def test_a_recommendation_can_be_silenced_but_not_acknowledged() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    listed = Page.open(signed_in(make_user(None, Role.OPERATOR)), "/recommendations")
+    for page in (listed, listed.follow("Queue is not replicated")):
+        assert "acknowledge" not in page.text.lower()
+        assert "Silence…" in page.links
+    assert "Every week" not in listed.follow("Silence…").text

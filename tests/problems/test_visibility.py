@@ -90,11 +90,11 @@ def test_user_sees_only_problems_in_their_vhost(shop: Shop) -> None:
     assert "v2 of mine" in shop.client.get(own.url).text
     assert any("hidden" in row.object for row in list_problem_rows())
     paths = [
-        *("/", "/problems", f"/problems?open={own.key}", "/problems?status=resolved", "/problems?status=silenced"),
+        *("/", "/problems", f"/problems?open={own.key}", "/history", "/problems?status=silenced"),
         f"/problems?owner={Team.objects.get().pk}",
         *(own.url, f"{own.url}/silence", finding.url, f"{base}/timeline", f"{base}/queue?vhost=mine&name=orders"),
         *("/points?part=markers", f"{base}/queue/points?vhost=mine&name=orders&part=markers"),
-        *("/alerts/rules", "/alerts/silences", "/alerts/history"),
+        *("/alerts/rules", "/silenced"),
         *(f"/api/v1/{path}" for path in ("problems", "problems?status=resolved", "alerts", "alerts/silences")),
     ]
     for path in paths:
@@ -132,7 +132,7 @@ def test_viewer_cannot_see_permission_problems_or_acknowledge_alerts(shop: Shop)
     own, finding = list_problem_rows(load_rights(shop.user))
     shop.client.post(f"{finding.url}/silence", {"scope": "problem", "minutes": "1440", "reason": "Reviewed"})
     viewer = signed_in(make_user("viewer", Role.VIEWER))
-    for path in ("/problems?status=silenced", "/alerts/silences", "/api/v1/alerts/silences", "/timeline"):
+    for path in ("/problems?status=silenced", "/silenced", "/api/v1/alerts/silences", "/timeline"):
         assert "billing" not in viewer.get(path).text, path
     assert "/acknowledge" not in viewer.get("/problems").text
     assert viewer.post(f"{own.url}/acknowledge").status_code == 403

@@ -146,7 +146,7 @@ def test_6_alert_rule(page):
 
 def test_7_access(page):
     open_section(page, "Access")
-    click(page, "Findings")
+    click(page, "Recommendations")
     click(page, "Edit…")
     page.get_by_label("Write", exact=True).fill("^orders$")
     click(page, "Preview")

@@ -23,7 +23,6 @@ _EXPECTED = {
     "Rechecks the failure groups that are kept for their history": (r"\.delete_old_scans:",),
     "A new failure group is compared once with its queue's past groups": (r"\._load_past_groups:",),
     "The API returns an exact total": (r"request /api/v1/(audit|annotations|replays|brokers/1/probe) ",),
-    "A filter that matches few events reads further back to fill a page": (r"request /brokers/2/alerts/history ",),
 }
 # A query grows if it reads twice as many rows, and at least this share of a table's rows more.
 _SHARE = 0.05

@@ -27,11 +27,11 @@ class ProblemStatus(models.TextChoices):
     OPEN = "unacknowledged", "Unacknowledged"
     ACKNOWLEDGED = "acknowledged", "Acknowledged"
     # A rule's condition holds, but not yet for long enough to fire.
-    PENDING = "pending", "Pending"
+    PENDING = "pending", "Not firing yet"
     # The channels of the problem's alerts got their cause instead, or the broker has no current data.
-    SUPPRESSED = "suppressed", "Suppressed"
+    SUPPRESSED = "suppressed", "Silenced"
     SILENCED = "silenced", "Silenced"
-    EXPECTED = "expected", "Expected"
+    EXPECTED = "expected", "Silenced"
     RESOLVED = "resolved", "Resolved"
 
 

@@ -270,7 +270,7 @@ def _shorten_first_line(message: Message) -> Message:
 
 
 def _build_expect_link(entries: Sequence[Entry], subjects: messages.Subjects) -> str:
-    """Return the URL of *This is expected*. For a storm, that is the list in which each problem has the action."""
+    """Return the URL of the Silence dialog. For a storm, that is the list in which each problem has the action."""
     first = next((entry for entry in entries if entry.evidence.problem.detection), None)
     if first is None or _is_limited_to_teams(first.row):
         return ""

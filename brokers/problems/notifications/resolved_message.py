@@ -156,9 +156,9 @@ def _describe_problems(
             return text
         return f"{text.removesuffix('.')}. Still open: {other.title} ({other.severity})"
 
-    path = reverse("pages:broker_problems", args=[first.broker_id])
-    is_single = len(by_line) == 1 or len(messages.list_source_queues(rows)) == 1
-    path += f"/{first.problem_key}" if is_single else "?status=resolved"
+    path = reverse("pages:broker_alert_history", args=[first.broker_id])
+    if len(by_line) == 1 or len(messages.list_source_queues(rows)) == 1:
+        path = reverse("pages:problem", args=[first.broker_id, first.problem_key])
     subjects = messages.describe_problems(listed, describe, first.title, first.broker.name, path)
     objects = [structs.replace(one, ending=endings[-one.alert]) for one in subjects.objects]
     return replace(subjects, objects=objects)

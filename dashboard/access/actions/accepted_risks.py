@@ -70,4 +70,4 @@ def revoke_risk_acceptance(actor: Actor, risk: AcceptedRisk) -> None:
         actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user, intent=intent
     ) as done:
         risk.delete()
-        done.detail = "Finding reopened."
+        done.detail = "Silence ended."

@@ -78,9 +78,9 @@ class AcceptRiskForm(Form):
 
     reason = Text("Reason", required=True, max_length=2000, attrs=PROSE, error_messages={"required": "Enter a reason."})
     days = Choice(
-        "Accept for",
-        "After this period, Warren reports the finding again.",
+        hint="The silence ends early if the permission changes. Access reviews list it as an accepted risk.",
         required=True,
+        initial=30,
         choices=[(days, f"{days} days") for days in (30, 90, 365)],
     )
     alike = Checkbox()
@@ -88,7 +88,7 @@ class AcceptRiskForm(Form):
     def __init__(self, data: Mapping[str, str] | None, alike: int) -> None:
         super().__init__(data)
         if alike > 1:
-            self.fields["alike"].label = f"Accept all {alike:,} similar findings"
+            self.fields["alike"].label = f"Silence all {alike:,} similar risks"
         else:
             del self.fields["alike"]
 

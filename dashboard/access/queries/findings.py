@@ -141,16 +141,8 @@ class FindingTypeOption:
 
 
 @dataclass(frozen=True, slots=True)
-class AcceptedRiskRow:
-    """A finding that was accepted as a known risk, with its title."""
-
-    risk: AcceptedRisk
-    title: str
-
-
-@dataclass(frozen=True, slots=True)
 class FindingsPage:
-    """One page of security findings, plus the findings accepted as known risks.
+    """One page of security findings.
 
     `total` is the number of open findings across all pages.
     """
@@ -158,7 +150,7 @@ class FindingsPage:
     groups: Sequence[FindingGroup]
     kinds: Sequence[FindingTypeOption]
     total: int
-    accepted: Sequence[AcceptedRiskRow]
+    accepted_count: int
     # The previous and next page numbers, or 0 if there is no such page.
     before: int = 0
     after: int = 0
@@ -221,7 +213,7 @@ def build_findings_page(
         [_build_finding_group(index, group) for group in part],
         kinds,
         len(findings),
-        [AcceptedRiskRow(risk, TITLES.get(risk.code, risk.code)) for risk in accepted],
+        len(accepted),
         before=page - 1,
         after=page + 1 if more else 0,
     )

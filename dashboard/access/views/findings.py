@@ -79,7 +79,7 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
     finding = next((finding for finding in unaccepted if _is_same_key(get_finding_key(finding), key)), None)
     if finding is None:
-        raise Http404("This finding no longer exists.")
+        raise Http404("This risk no longer exists, or is already silenced.")
     alike = find_similar_findings(finding, unaccepted)
     form = AcceptRiskForm(request.POST if request.method == "POST" else None, len(alike))
     if form.is_valid():
@@ -87,13 +87,14 @@ def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
         accepted_risks.accept_risks(
             get_request_actor(request), access.broker, chosen, form.cleaned_data["reason"], days
         )
-        messages.success(request, f"Risk accepted for {days} days.")
+        messages.success(request, f"Silenced for {days} days.")
         return redirect(get_dialog_parent_url(request) or reverse("pages:access_findings", args=[broker_id]))
     context = {
         "broker": access.broker,
         "key": dict(zip(KEY, key, strict=True)),
         "says": render_quoted_text_as_code(finding.says),
         "form": form,
+        "back": reverse("pages:access_findings", args=[broker_id]),
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
     return render(request, "access/accept.html", context, status=status)
@@ -111,7 +112,7 @@ def reopen_finding(request: HttpRequest, broker_id: int, risk_id: int) -> HttpRe
     accepted_risks.revoke_risk_acceptance(
         get_request_actor(request), get_object_or_404(AcceptedRisk, broker=broker, pk=risk_id)
     )
-    messages.success(request, "Finding reopened.")
+    messages.success(request, "The risk is no longer silenced.")
     return redirect(
         sanitize_local_path(request.POST.get("back", "")) or reverse("pages:access_findings", args=[broker_id])
     )

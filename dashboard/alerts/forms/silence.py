@@ -10,13 +10,14 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.actions import alerts as acting
+from dashboard.alerts.forms.silence_period import SilencePeriodForm
 from dashboard.alerts.queries.visible_alerts import can_view_all_rules
 from dashboard.common.queues.selection_form import SelectionForm
 from dashboard.core.forms import fields
 from dashboard.core.ids import parse_id
 
 
-class SilenceForm(SelectionForm):
+class SilenceForm(SilencePeriodForm, SelectionForm):
     """The form for silencing alerts by vhost and object name. If either is blank, it matches everything."""
 
     document: acting.SilenceDocument
@@ -24,8 +25,6 @@ class SilenceForm(SelectionForm):
 
     vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
     starts = fields.DateTime("Start", "Leave blank to start now.")
-    ends = fields.DateTime("End", latest=True, attrs={"required": True})
-    reason = fields.Text("Reason", attrs={"maxlength": 2000})
 
     def __init__(self, rights: Rights, data: QueryDict | None = None) -> None:
         super().__init__(data)
@@ -46,18 +45,18 @@ class SilenceForm(SelectionForm):
 
     def clean(self) -> None:
         """Validate the fields, and build the silence's settings from them."""
+        super().clean()
         data = self.cleaned_data
-        starts_ms, ends_ms = data.get("starts"), data.get("ends")
         broker_id = parse_id(data["broker"]) if data["broker"] else None
         if broker_id is not None and not data["vhost"] and not self.rights.has_role(Role.OPERATOR, broker_id):
             self.add_error("vhost", "Enter a vhost in which you have the operator role.")
-        if ends_ms is None:
-            self.add_errors({"ends": "Enter a date and time."})
-        elif not self.errors:
+        if not self.errors:
+            is_custom = self.weekly is None and not data["minutes"].isdigit()
             self.document = acting.SilenceDocument(
                 reason=data["reason"],
-                ends_ms=ends_ms,
-                starts_ms=starts_ms,
+                ends_ms=self.ends_ms,
+                weekly=self.weekly,
+                starts_ms=data["starts"] if is_custom else None,
                 rule_id=parse_id(data["rule"]) if data["rule"] else None,
                 broker_id=broker_id,
                 vhost=data["vhost"],

@@ -108,7 +108,7 @@ def _get_state_label_and_icon(rule: Rule, counts: Mapping[str, int], *, knows: b
     if recovering := counts.get(AlertPhase.RECOVERING, 0):
         return f"{formats.format_count(recovering)} recovering", "catching"
     if pending := counts.get(AlertPhase.PENDING, 0):
-        return f"{formats.format_count(pending)} pending", "queued"
+        return f"{formats.format_count(pending)} not firing yet", "queued"
     return ("Normal", "ok") if knows else ("No data", "unknown")
 
 

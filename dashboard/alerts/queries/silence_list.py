@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from collections.abc import Mapping
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import islice
 
+from django.db.models import prefetch_related_objects
+
 from brokers.alerts.models import Silence
+from brokers.alerts.silences import list_unended_silences, select_unended_silences
 from brokers.core.text.formats import format_display_name
 from brokers.core.text.wording import format_truncated_list
 from brokers.core.units.patterns import unescape_glob
@@ -20,39 +21,14 @@ from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
 _ENDED_SHOWN, _ENDED_READ = 20, 500
 
 
-@dataclass(frozen=True, slots=True)
-class SilenceRow:
-    """A silence in the list. `state` is `on` (active), `coming` (scheduled) or `over` (ended)."""
-
-    silence: Silence
-    what: str
-    starts: dt.datetime
-    ends: dt.datetime
-    state: str
-    may_end: bool
-
-
-def list_silence_rows(
-    rights: Rights, brokers: Mapping[int, Broker], vhost: str, zone: dt.tzinfo, now_ms: int
-) -> list[SilenceRow]:
+def list_visible_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, now_ms: int) -> list[Silence]:
     """Return the active and scheduled silences for the given brokers and vhost, followed by recently ended ones."""
-    rows = Silence.objects.select_related("rule")
-    ids = {broker.name: broker.pk for broker in brokers.values()}
-    ended = rows.filter(ends_ms__lte=now_ms).order_by("-ends_ms")[:_ENDED_READ]
-    shown = [
-        one
-        for one in rows.filter(ends_ms__gt=now_ms).order_by("starts_ms")
-        if _should_list_silence(rights, one, ids, vhost)
-    ]
-    shown += islice((one for one in ended if _should_list_silence(rights, one, ids, vhost)), _ENDED_SHOWN)
-    listed = []
-    for silence in shown:
-        broker_id = ids.get(unescape_glob(silence.broker))
-        state = "over" if silence.ends_ms <= now_ms else "coming" if silence.starts_ms > now_ms else "on"
-        may = rights.has_role(Role.OPERATOR, broker_id, (unescape_glob(silence.vhost) or None) if broker_id else None)
-        starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (silence.starts_ms, silence.ends_ms))
-        listed.append(SilenceRow(silence, describe_silence(silence), starts, ends, state, may and state != "over"))
-    return listed
+    shown = [one for one in list_unended_silences(now_ms) if _should_list_silence(rights, one, broker_ids, vhost)]
+    ended = Silence.objects.filter(ends_ms__lte=now_ms).exclude(pk__in=[one.pk for one in shown if one.weekly])
+    recent = ended.order_by("-ends_ms")[:_ENDED_READ]
+    shown += islice((one for one in recent if _should_list_silence(rights, one, broker_ids, vhost)), _ENDED_SHOWN)
+    prefetch_related_objects(shown, "rule")
+    return shown
 
 
 def count_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, now_ms: int) -> int:
@@ -60,9 +36,7 @@ def count_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, no
 
     `broker_ids` maps broker names to IDs.
     """
-    return sum(
-        _should_list_silence(rights, one, broker_ids, vhost) for one in Silence.objects.filter(ends_ms__gt=now_ms)
-    )
+    return sum(_should_list_silence(rights, one, broker_ids, vhost) for one in select_unended_silences(now_ms))
 
 
 def can_view_silence(rights: Rights, silence: Silence) -> bool:
@@ -103,5 +77,10 @@ def describe_silence(silence: Silence) -> str:
     if silence.names:
         name = format_truncated_list([format_display_name(one) for one in silence.names[:3]], len(silence.names))
     what = silence.title or (silence.rule.name if silence.rule else "All problems")
+    return describe_target(what, name, vhost, broker)
+
+
+def describe_target(what: str, name: str, vhost: str, broker: str) -> str:
+    """Join display names as in `No consumers on orders in shop on prod`. Empty ones are left out."""
     parts = (("on", name), ("in" if name else "in vhost", vhost), ("on", broker))
     return " ".join([what, *(f"{word} {value}" for word, value in parts if value)])

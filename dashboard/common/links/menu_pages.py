@@ -90,6 +90,7 @@ TIMELINE = Page(
     manual="guides/monitor/timeline.html",
 )
 OPEN_PROBLEMS = Page("Open", "problems", "broker_problems", ("problem", "problem_*"))
+PROBLEM_HISTORY = Page("History", "alert_history", "broker_alert_history")
 RECOMMENDATIONS = Page(
     "Recommendations",
     "recommendations",

@@ -159,7 +159,7 @@ def _judge_queue(findings: tuple[_Summary, ...], stuck: int) -> QueueVerdict:
 
 def _build_badge(finding: _Summary) -> Badge:
     if finding.is_expected:
-        return Badge("idle", f"{finding.title} (expected)", "This is marked as expected.")
+        return Badge("idle", f"{finding.title} (silenced)", "This is silenced until it gets worse.")
     if finding.is_question:
         return Badge("notice", finding.title, "This began before or just after the broker was added.")
     if finding.code in _MEASURED_STATES:

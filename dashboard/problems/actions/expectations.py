@@ -55,7 +55,7 @@ def get_finding(problem: Problem) -> Finding:
     if problem.finding is not None:
         return problem.finding
     if problem.alerts:
-        raise ActionRefusedError("Only an alert rule reports this problem. Change the rule, or silence the alert.")
+        raise ActionRefusedError("Only an alert rule reports this problem. Change the rule, or silence it for a time.")
     raise ActionRefusedError("This problem is no longer detected.")
 
 
@@ -78,7 +78,7 @@ def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Term
 
 def _validate(finding: Finding, terms: Terms) -> None:
     if terms.recurring and not can_recur(finding):
-        raise InvalidExpectationError("recurring", "An outage or a one-time event can be expected only once.")
+        raise InvalidExpectationError("recurring", "An outage or a one-time event can be silenced only this time.")
     if terms.up_to is None or terms.up_to == "default":
         return
     if finding.level is None:
@@ -92,7 +92,7 @@ def mark_as_unexpected(actor: Actor, row: Expectation) -> None:
     """Undo an expectation, or answer a question with no. If the fault still exists, it is a problem again."""
     with _audit(actor, "problem.unexpect", row.broker, row), transaction.atomic():
         if row.origin == Origin.TEAM:
-            raise ActionRefusedError("A team file marks this problem as expected. Remove the entry from that file.")
+            raise ActionRefusedError("A team file silences this problem. Remove the entry from that file.")
         if row.code in {Code.LOSING_MESSAGES, Code.EXPIRING}:
             queue = {"broker": row.broker, "vhost": row.vhost, "name": row.name}
             NewestOnly.objects.filter(**queue).delete()

@@ -140,6 +140,8 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     listed = filter_by_owner(
         filter_problems(user, problems, query.vhost, filters), query.owner, get_user_team_ids(user.user_id)
     )
+    if query.status:
+        listed = [problem for problem in listed if problem.status == query.status]
     if query.recommendation is not None:
         listed = [problem for problem in listed if problem.is_recommendation == query.recommendation]
     if query.incident:

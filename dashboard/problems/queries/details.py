@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from django.urls import reverse
 
-from brokers.alerts.models import Alert
+from brokers.alerts.models import Alert, AlertPhase
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration
 from brokers.core.text.queue_links import build_queue_url
@@ -35,6 +35,7 @@ from dashboard.timeline.queries import (
 
 _CHANGES = frozenset({Category.CONFIGURATION, Category.MESSAGES, Category.NOTES})
 _SETTINGS = frozenset({Category.CONFIGURATION, Category.ACCESS})
+_STATES: dict[str, str] = {AlertPhase.PENDING: ProblemStatus.PENDING.label}
 _MOST_FLAGS = 20
 _MOST_SINCE = 4
 # Consumers reconnect for some time after a deploy.
@@ -151,7 +152,7 @@ def _summarize_alert_rules(rights: Rights, alerts: Sequence[Alert]) -> tuple[Ale
         AlertRuleSummary(
             name=alert.rule.name,
             condition=describe_condition_with_duration(alert.rule),
-            state="Resolved" if alert.ended_ms else alert.get_state_display(),
+            state="Resolved" if alert.ended_ms else _STATES.get(alert.state, alert.get_state_display()),
             url=reverse("pages:alert_rule", args=[alert.rule_id]) if access.may_view(alert.rule) else "",
             may_edit=access.may_edit(alert.rule),
         )

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from django.db.models import Count, QuerySet
 from django.http import Http404
-from django.urls import reverse
 
 from brokers.core.severity import Severity
 from brokers.findings.current import get_current_findings
@@ -18,17 +17,16 @@ from brokers.findings.finding import Finding
 from brokers.findings.health.expectations import load_expectations
 from brokers.findings.health.models import Expectation
 from brokers.findings.health.problem import Code
-from brokers.findings.health.text.work import WORK_LABELS
 from brokers.findings.levels import WAITING, format_level
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem
-from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.rights import Rights, Role
+from dashboard.problems.queries.filters import group_similar_problems
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.teams.queries.directory import VisibleTeams
 
@@ -57,11 +55,6 @@ class ExpectationRow:
         return self.finding.get_identity(self.broker.pk).key if self.finding else None
 
     @property
-    def level(self) -> str:
-        row = self.expectation
-        return "" if row.level is None else format_level(row.level, row.unit)
-
-    @property
     def terms(self) -> str:
         row = self.expectation
         period = "This time only"
@@ -71,15 +64,7 @@ class ExpectationRow:
             return period
         if row.up_to is None:
             return f"{period}, at any level"
-        return f"{period}, up to {format_level(row.up_to, '%' if row.unit.startswith('%') else '')}"
-
-
-@dataclass(frozen=True, slots=True)
-class WorkPatternRow:
-    profile: QueueProfile
-    label: str
-    # Empty if the user may not change the pattern.
-    edit_url: str
+        return f"{period}, up to {format_level(row.up_to, row.unit)}"
 
 
 def has_work_pattern(finding: Finding) -> bool:
@@ -102,7 +87,7 @@ def _is_in_scope(rights: Rights, row: Expectation, vhost: str) -> bool:
 def get_expectation_or_404(rights: Rights, broker_id: int, expectation_id: int) -> Expectation:
     row = Expectation.objects.filter(broker_id=broker_id, pk=expectation_id).exclude(origin=Origin.REJECTED).first()
     if row is None or not _can_see(rights, row):
-        raise Http404("This expectation has ended, or you don't have access to it.")
+        raise Http404("This silence has ended, or you don't have access to it.")
     return row
 
 
@@ -128,17 +113,9 @@ def _select_work_patterns(brokers: Mapping[int, Broker], vhost: str) -> QuerySet
     return profiles.filter(vhost=vhost) if vhost else profiles
 
 
-def list_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> list[WorkPatternRow]:
-    profiles = _select_work_patterns(brokers, vhost).select_related("broker")
-    found = []
-    for profile in profiles.order_by("broker__name", "vhost", "name"):
-        if rights.can_see_vhost(profile.broker_id, profile.vhost):
-            query = {"vhost": profile.vhost, "name": profile.name}
-            url = reverse("pages:queue_expect", args=[profile.broker_id], query=query)
-            may_edit = rights.has_role(Role.OPERATOR, profile.broker_id, profile.vhost)
-            label = WORK_LABELS[WorkPattern(profile.work_pattern)]
-            found.append(WorkPatternRow(profile, label, url if may_edit else ""))
-    return found
+def list_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> list[QueueProfile]:
+    profiles = _select_work_patterns(brokers, vhost).order_by("broker_id", "vhost", "name")
+    return [profile for profile in profiles if rights.can_see_vhost(profile.broker_id, profile.vhost)]
 
 
 def list_team_patterns(
@@ -157,7 +134,7 @@ def list_team_patterns(
 
 
 def count_entries(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> int:
-    """Return the number of rows on the Expected tab, without loading them."""
+    """Count the expectations and work patterns, without loading them."""
     marks = Expectation.objects.filter(broker_id__in=brokers, origin__in=_LISTED)
     groups = marks.values_list("broker_id", "vhost", "code").annotate(count=Count("pk"))
     total = len(list_team_patterns(rights, brokers, vhost))
@@ -166,6 +143,16 @@ def count_entries(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> 
             total += count
     profiles = _select_work_patterns(brokers, vhost).values_list("broker_id", "vhost")
     return total + sum(rights.can_see_vhost(*place) for place in profiles)
+
+
+def find_problem_to_expect(problems: Sequence[Problem]) -> Problem | None:
+    """Return the one problem of a row that "Until it gets worse" applies to. A list of similar problems has none."""
+    first_row = group_similar_problems(problems)[0]
+    lead = next((problem for problem in first_row if problem.finding), None)
+    if lead is None or lead.finding is None:
+        return None
+    is_one_incident = lead.incident is not None and all(problem.incident == lead.incident for problem in problems)
+    return lead if len(problems) == 1 or is_one_incident or lead.finding.is_question else None
 
 
 def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:

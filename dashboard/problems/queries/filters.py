@@ -17,6 +17,8 @@ MY_TEAMS, NO_OWNER = "mine", "none"
 # Up to this many similar problems get their own rows.
 LISTED_SINGLY = 5
 _LONGEST = 255
+# Pages call all of these "Silenced". The API tells them apart.
+SILENCED_STATUSES = frozenset({ProblemStatus.SILENCED, ProblemStatus.EXPECTED, ProblemStatus.SUPPRESSED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +51,8 @@ class Filters:
     def filter_problems(self, problems: Sequence[Problem]) -> Sequence[Problem]:
         """Return the problems that match every filter except the owner filter."""
         if self.status:
-            problems = [problem for problem in problems if problem.status == self.status]
+            statuses = SILENCED_STATUSES if self.status == ProblemStatus.SILENCED else {ProblemStatus(self.status)}
+            problems = [problem for problem in problems if problem.status in statuses]
         if self.severity:
             problems = [problem for problem in problems if problem.severity == self.severity]
         if self.source:

@@ -26,9 +26,9 @@ _REASONS: dict[str, str] = {
     Hold.SILENCED: "the problem was silenced",
     Hold.ACKNOWLEDGED: "the problem was acknowledged",
     Hold.NO_DATA: "Warren has no current data from the broker",
-    Hold.PENDING: "the alert is still pending",
+    Hold.PENDING: "the alert rule isn’t firing yet",
     Hold.RECOVERING: "the problem is recovering or no longer needs action",
-    Hold.RECURRING: "the alert is muted",
+    Hold.RECURRING: "the problem is silenced as recurring",
 }
 
 
@@ -104,7 +104,7 @@ def _explain_missing_recipients(problem: Problem, now_ms: int) -> str:
     if problem.status is ProblemStatus.RESOLVED:
         return "Nobody was notified before the problem was resolved."
     if problem.finding and problem.finding.verdict and not found:
-        return "Warren will notify only if this gets clearly worse, or if you mark it as not expected."
+        return "Warren will notify only if this gets clearly worse, or if you treat it as a problem."
     if not channels:
         reason = "there is no enabled channel. Add one in Settings › Notifications"
     elif problem.status is ProblemStatus.PENDING:

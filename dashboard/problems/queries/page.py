@@ -18,6 +18,7 @@ from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.problems.queries.filters import (
     MY_TEAMS,
     NO_OWNER,
+    SILENCED_STATUSES,
     Filters,
     collapse_incidents,
     filter_by_owner,
@@ -152,13 +153,17 @@ def build_problem_list_page(
         page=page,
         rows=rows,
         owners=tuple(owners),
-        hidden=tuple(sorted(Counter(problem.status for problem in inactive).items())),
+        hidden=tuple(sorted(Counter(map(_get_filter_status, inactive)).items())),
         cells=cells,
         by_team=Counter(problem.team.id if problem.team else None for problem in matching),
         members=members,
         on_other_tab=len(filter_by_owner(on_both_tabs, filters.owner, my_teams)) - len(listed),
         system=system_by_owner.get(filters.owner, ()) if page.number == 1 else (),
     )
+
+
+def _get_filter_status(problem: Problem) -> ProblemStatus:
+    return ProblemStatus.SILENCED if problem.status in SILENCED_STATUSES else problem.status
 
 
 def _list_owner_choices(selected: str, listed: Sequence[Problem], *, has_teams: bool) -> list[tuple[str, str]]:

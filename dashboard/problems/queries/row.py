@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import dataclass
 
+from django.urls import reverse
+
 from brokers.alerts.models import AlertPhase, Silence
 from brokers.core.severity import Severity
 from brokers.core.text import formats
@@ -53,6 +55,8 @@ class ProblemRow:
     members: tuple[ProblemRow, ...] = ()
     failures: tuple[Failure, ...] = ()
     recipients: Recipients | None = None
+    # For a permission risk, the dialog that silences it, or "" if the user may not.
+    risk_url: str | None = None
 
     @property
     def problems(self) -> list[Problem]:
@@ -79,9 +83,32 @@ class ProblemRow:
         return all(one.finding and one.finding.verdict and not one.notifying for one in self.problems)
 
     @property
-    def detected_problem(self) -> Problem:
-        """The problem that "This is expected" applies to."""
-        return next((problem for problem in self.problems if problem.finding), self.problem)
+    def is_question(self) -> bool:
+        return self.has_verdict and self.problem.finding is not None and self.problem.finding.is_question
+
+    @property
+    def may_acknowledge(self) -> bool:
+        """A recommendation never notifies, so it has no reminders to stop."""
+        return self.may_operate and not self.has_verdict and not self.problem.is_recommendation
+
+    @property
+    def silence_url(self) -> str:
+        """The URL of the Silence dialog, or "" if the user may not silence the row, or it is silenced already."""
+        if not self.may_operate or self.problem.silence or (self.has_verdict and not self.is_question):
+            return ""
+        if self.risk_url is not None:
+            return self.risk_url
+        return f"{self.action_base_url}/silence{self.action_query_string}"
+
+    @property
+    def end_silence_url(self) -> str:
+        """The URL that ends the row's own silence, or answers its question with no. Empty if there is none."""
+        verdict = self.problem.finding and self.problem.finding.verdict
+        if verdict and self.has_verdict and self.may_operate and not self.group:
+            return reverse("pages:expectation_undo", args=[self.problem.broker.pk, verdict.expectation_id])
+        if self.may_end_silence and self.problem.silence:
+            return reverse("pages:alert_silence_end", args=[self.problem.silence.pk])
+        return ""
 
     @property
     def is_closed_by_acknowledgment(self) -> bool:
@@ -162,7 +189,7 @@ class ProblemRow:
     @property
     def fix_label(self) -> str:
         """A one-word label for `fix_link`. An action that may change nothing isn't called a fix."""
-        labels = {"Undo…": "Undo…", "Edit…": "Edit…", "Suggest permissions…": "Review…", "Accept risk…": "Accept…"}
+        labels = {"Undo…": "Undo…", "Edit…": "Edit…", "Suggest permissions…": "Review…"}
         return labels.get(self.links[0][0], "Fix…")
 
     @property

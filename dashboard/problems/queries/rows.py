@@ -37,6 +37,7 @@ from dashboard.problems.queries.failures import FailureReader
 from dashboard.problems.queries.filters import is_incident_cause, is_queue_incident
 from dashboard.problems.queries.grants import can_acknowledge_and_silence
 from dashboard.problems.queries.groups import describe_incident, select_operable_problems, summarize_group
+from dashboard.problems.queries.risk_actions import apply_risk_actions
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.state_start import find_when_queues_entered_states
 
@@ -80,6 +81,8 @@ def _build_single_rows(
     for problem in problems:
         occurrence = occurrences.get(problem.stored.id) if problem.stored else None
         row = _build_row(rights, by_id[problem.broker.pk], problem, occurrence, owners, now_ms)
+        if problem.source == Source.PERMISSIONS:
+            row = apply_risk_actions(rights, row)
         if start := starts.get(id(problem)):
             row = replace(row, since_ms=start[0], since_before=start[1])
         if muted := next((mutes[alert.id] for alert in problem.notifying if alert.id in mutes), ""):
@@ -155,7 +158,7 @@ def _build_row(
         silence=problem.silence if problem.silence and can_view_silence(rights, problem.silence) else None,
         may_operate=may_operate,
         ending=occurrence.ending if occurrence and is_resolved else "",
-        # A wider silence is ended on the Silences tab, where its extent is visible.
+        # A wider silence is ended on the Silenced tab, where its extent is visible.
         may_end_silence=may_operate and _is_silence_for_single_problem(problem.silence),
     )
 
@@ -222,6 +225,7 @@ def _build_group_row(
         may_operate=bool(operable),
         command="",
         links=(),
+        risk_url=None if row.risk_url is None else "",
         may_end_silence=False,
         since_ms=since_ms,
         since_before=not is_exact or len(starts) < len(group),
@@ -253,8 +257,8 @@ def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int
     recurrences = RecurringAlertDetector(now_ms)
     return {
         alert.pk: (
-            f"This alert resolved by itself {mute.times} times in {WITHIN_MS // DAY_MS} days, so it is muted. "
-            f"Warren will notify if the alert is still firing at {formats.format_time_of_day(mute.until_ms)}."
+            f"This problem resolved by itself {mute.times} times in {WITHIN_MS // DAY_MS} days, so it is silenced. "
+            f"Warren will notify if it is still open at {formats.format_time_of_day(mute.until_ms)}."
         )
         for alert in Alert.objects.filter(pk__in=ids).exclude(recipients__sent_ms__gt=0).select_related("rule")
         if (mute := recurrences.find_mute_for_alert(alert))

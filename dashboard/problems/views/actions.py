@@ -11,7 +11,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods, require_POST
+from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.core import clock
 from brokers.core.severity import RANKS, Severity
@@ -23,10 +23,13 @@ from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.alerts.forms.silence_period import UNTIL_WORSE
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
 from dashboard.problems.actions import problems as acting
+from dashboard.problems.expectation_forms import ExpectForm
 from dashboard.problems.forms import AcknowledgeForm, SilenceProblemForm
+from dashboard.problems.queries.expectations import find_problem_to_expect
 from dashboard.problems.queries.filters import Filters, filter_by_owner, is_queue_incident
 from dashboard.problems.queries.groups import hash_members, select_operable_problems
 from dashboard.problems.queries.open_problems import list_open_problems
@@ -76,24 +79,56 @@ def unacknowledge(request: HttpRequest, broker_id: int, key: str = "", group: st
 
 @require_http_methods(["GET", "POST"])
 def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
-    """Silence notifications for one problem, or for all problems that share its object, vhost or broker."""
+    """Silence a problem or a group: for a time, every week, or until it gets worse."""
     problems = _get_requested_problems(request, broker_id, key, group)
     seen = AcknowledgeForm(request.POST)
-    if seen.is_valid() and request.POST.get("scope") == acting.SilenceScope.PROBLEM:
+    is_until_worse = request.POST.get("period") == UNTIL_WORSE
+    if seen.is_valid() and request.POST.get("scope") == acting.SilenceScope.PROBLEM and not is_until_worse:
         worst = RANKS[seen.cleaned_data["severity"] or Severity.CRITICAL]
         problems = _select_seen_problems(request, problems, seen.cleaned_data["until"])
         problems = [problem for problem in problems if RANKS[problem.severity] >= worst]
     if not problems or problems[0].status is ProblemStatus.RESOLVED:
         messages.info(request, "This problem is already resolved." if problems else _GONE)
         return _redirect_back(request, broker_id)
-    form = SilenceProblemForm(problems, request.POST if request.method == "POST" else None)
-    if form.is_valid() and (ends_ms := form.save(get_request_actor(request))):
-        messages.success(request, f"Silenced until {formats.format_time_of_day(ends_ms)}.")
+    rights = get_request_rights(request)
+    data = request.POST if request.method == "POST" else None
+    lead = find_problem_to_expect(problems)
+    worse = ExpectForm(rights, lead, data if is_until_worse else None) if lead else None
+    form = SilenceProblemForm(problems, data, can_get_worse=worse is not None)
+    if worse and (worse.finding.verdict or request.GET.get("period") == UNTIL_WORSE):
+        form.initial["period"] = UNTIL_WORSE
+    chosen = worse if worse and is_until_worse else form
+    if form.is_valid() and chosen.is_valid() and chosen.save(get_request_actor(request)):
+        messages.success(request, _describe_saved_silence(form))
         return _redirect_back(request, broker_id)
-    scopes, vhost = acting.list_silence_scopes(problems), problems[0].fault.vhost
-    around = list_open_problems(get_request_rights(request), broker_id, vhost, clock.now_ms()).active
-    count = sum(not vhost or problem.fault.vhost == vhost for problem in around)
-    return _render_dialog(request, "problems/silence.html", form, problems, scopes=scopes, open_count=count)
+    vhost = problems[0].fault.vhost
+    around = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True).active
+    response = _render_dialog(
+        request,
+        "problems/silence.html",
+        form,
+        problems,
+        worse=worse,
+        scopes=acting.list_silence_scopes(problems),
+        open_count=sum(not vhost or problem.fault.vhost == vhost for problem in around),
+    )
+    if chosen.errors:
+        response.status_code = HTTPStatus.UNPROCESSABLE_ENTITY
+    return response
+
+
+@require_safe
+def expect(_request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
+    """Open the dialog with "Until it gets worse" selected. Notifications link to this URL."""
+    return redirect(reverse("pages:problem_silence", args=[broker_id, key], query={"period": UNTIL_WORSE}))
+
+
+def _describe_saved_silence(form: SilenceProblemForm) -> str:
+    if form.weekly:
+        return f"Silenced every week: {form.weekly}."
+    if form.ends_ms:
+        return f"Silenced until {formats.format_time_of_day(form.ends_ms)}."
+    return "Silenced until it gets worse."
 
 
 def _select_seen_problems(request: HttpRequest, problems: Sequence[Problem], until_ms: int | None) -> Sequence[Problem]:
@@ -167,3 +202,4 @@ urlpatterns: list[URLPattern] = [
     for prefix, target in (("", "<slug:key>"), ("group_", "groups/<slug:group>"))
     for view in (acknowledge, unacknowledge, silence)
 ]
+urlpatterns.append(path("brokers/<id:broker_id>/problems/<slug:key>/expect", expect, name="problem_expect"))

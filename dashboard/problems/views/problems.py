@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
@@ -15,7 +17,7 @@ from brokers.problems.incidents.problem import Problem, ProblemStatus
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, PROBLEM_HISTORY, RECOMMENDATIONS, TIMELINE
 from dashboard.common.scope import Scope
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.problems.queries.coverage import explain_why_list_may_be_incomplete
@@ -26,15 +28,25 @@ from dashboard.problems.queries.page import build_problem_list_page
 from dashboard.problems.queries.problem_page import build_problem_page
 
 _SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
+_SOURCES = dict(Source.choices) | {Source.HEALTH: "Built in", Source.ALERT: "Alert rules", Source.ADVICE: "Topology"}
+_PROBLEM_STATUSES = (ProblemStatus.OPEN, ProblemStatus.ACKNOWLEDGED, ProblemStatus.SILENCED, ProblemStatus.PENDING)
+_RECOMMENDATION_STATUSES = (ProblemStatus.SILENCED, ProblemStatus.RESOLVED)
 
 
 @require_safe
 def problem_list_page(
-    request: HttpRequest, broker_id: int | None = None, *, recommendations: bool = False
+    request: HttpRequest, broker_id: int | None = None, *, recommendations: bool = False, history: bool = False
 ) -> HttpResponse:
     """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
     rights, now_ms = get_request_rights(request), clock.now_ms()
     vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
+    has_filters = bool(filters.params)
+    if history:
+        filters = replace(filters, status=ProblemStatus.RESOLVED.value)
+    elif filters.status == ProblemStatus.RESOLVED and not recommendations:
+        query = request.GET.copy()
+        del query["status"]
+        return redirect(f"{PROBLEM_HISTORY.build_url(Scope(broker_id))}?{query.urlencode()}".removesuffix("?"))
     other_tab_url = (OPEN_PROBLEMS if recommendations else RECOMMENDATIONS).build_url(Scope(broker_id))
     other_tab_source = Source.ALERT if recommendations else Source.ADVICE
     number, expanded = request.GET.get("page", ""), request.GET.get("open", "")
@@ -43,18 +55,13 @@ def problem_list_page(
     )
     if page is None:
         raise build_broker_not_found_error()
-    if filters.source == other_tab_source and not page.rows:
+    if filters.source == other_tab_source and not page.rows and not history:
         return redirect(f"{other_tab_url}?{request.GET.urlencode()}")
     opened = next((row for row in page.rows if row.key == expanded), None)
-    selects = (
-        ("severity", "All severities", _SEVERITIES),
-        (
-            "source",
-            "All sources",
-            [choice for choice in Source.choices if choice[0] != other_tab_source or choice[0] == filters.source],
-        ),
-        ("status", "Open", ProblemStatus.choices),
-    )
+    sources = [choice for choice in _SOURCES.items() if choice[0] != other_tab_source or choice[0] == filters.source]
+    selects = [("severity", "All severities", _SEVERITIES), ("source", "All sources", sources)]
+    if not history:
+        selects.append(("status", "Open", _list_status_choices(filters.status, recommendations=recommendations)))
     context = {
         "page": page,
         "live": page.cells,
@@ -70,11 +77,21 @@ def problem_list_page(
         "vhost": vhost,
         "now_ms": now_ms,
         "recommendations": recommendations,
+        "history": history,
+        "has_filters": has_filters,
+        "timeline_url": TIMELINE.build_url(Scope(broker_id, vhost)),
         "title": "Recommendations" if recommendations else "Problems",
         "other_tab_url": other_tab_url,
         "rights": rights,
     }
     return render(request, "problems/page.html", context)
+
+
+def _list_status_choices(selected: str, *, recommendations: bool) -> list[tuple[str, str]]:
+    statuses = list(_RECOMMENDATION_STATUSES if recommendations else _PROBLEM_STATUSES)
+    if selected and selected not in statuses:
+        statuses.append(ProblemStatus(selected))
+    return [(status.value, status.label) for status in statuses]
 
 
 @require_safe
@@ -109,6 +126,8 @@ def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
 urlpatterns: list[URLPattern] = [
     path("problems", problem_list_page, name="problems"),
     path("brokers/<id:broker_id>/problems", problem_list_page, name="broker_problems"),
+    path("history", problem_list_page, {"history": True}, name="alert_history"),
+    path("brokers/<id:broker_id>/history", problem_list_page, {"history": True}, name="broker_alert_history"),
     path("recommendations", problem_list_page, {"recommendations": True}, name="recommendations"),
     path(
         "brokers/<id:broker_id>/recommendations",

@@ -1,12 +1,12 @@
-"""The Silences and History tabs of the Problems page."""
+"""The Silenced tab of the Problems page."""
 
 from __future__ import annotations
 
+from django.core.paginator import Paginator
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django.views.generic import RedirectView
 
@@ -18,46 +18,35 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.alerts.actions import alerts as acting
 from dashboard.alerts.forms.silence import SilenceForm
-from dashboard.alerts.queries.history import load_alert_history
-from dashboard.alerts.queries.silence_list import can_view_silence, list_silence_rows
+from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.alerts.queries.visible_alerts import get_visible_brokers
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS
-from dashboard.common.scope import parse_scope_from_url
-from dashboard.core.ids import parse_whole_number
+from dashboard.common.scope import Scope, parse_scope_from_url
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
-from dashboard.problems.queries.open_problems import clear_problem_count_cache
+from dashboard.problems.queries.filters import SILENCED_STATUSES
+from dashboard.problems.queries.open_problems import clear_problem_count_cache, list_open_problems
+from dashboard.problems.queries.silenced import list_silenced_rows
+
+_PAGE_SIZE = 50
 
 
 @require_safe
 def silences_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the silences that affect the selected broker and vhost."""
-    vhost, zone = parse_scope_from_url(request).vhost, timezone.get_current_timezone()
     rights = get_request_rights(request)
+    vhost = parse_scope_from_url(request).vhost
+    rows = list_silenced_rows(rights, _get_brokers_in_scope(request, broker_id), vhost)
+    problems = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True).select(recommendations=False)
     context = {
-        "silences": list_silence_rows(rights, _get_brokers_in_scope(request, broker_id), vhost, zone, clock.now_ms()),
+        "rows": Paginator(rows, _PAGE_SIZE).get_page(request.GET.get("page")),
+        "silenced_count": sum(problem.status in SILENCED_STATUSES for problem in problems.inactive),
+        "problems_url": OPEN_PROBLEMS.build_url(Scope(broker_id)),
         "may_create": any(scope.role >= Role.OPERATOR for scope in rights.scopes),
         "broker_id": broker_id or "",
         "vhost": vhost,
     }
     return render(request, "problems/silences.html", context)
-
-
-@require_safe
-def alert_history_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
-    """List when alerts fired and resolved. The `before` parameter (Unix milliseconds) selects an older page."""
-    rights, zone, vhost = (
-        get_request_rights(request),
-        timezone.get_current_timezone(),
-        parse_scope_from_url(request).vhost,
-    )
-    before_ms = parse_whole_number(request.GET.get("before"))
-    events = load_alert_history(
-        rights, _get_brokers_in_scope(request, broker_id), zone, clock.now_ms(), vhost=vhost, before_ms=before_ms
-    )
-    problems_url = OPEN_PROBLEMS.build_url(parse_scope_from_url(request))
-    resolved_url = f"{problems_url}{'&' if vhost else '?'}status=resolved"
-    return render(request, "problems/history.html", {"history": events, "resolved_url": resolved_url})
 
 
 def _get_brokers_in_scope(request: HttpRequest, broker_id: int | None) -> dict[int, Broker]:
@@ -73,7 +62,8 @@ def create_silence(request: HttpRequest) -> HttpResponse:
     if form.is_valid() and form.save(get_request_actor(request)):
         clear_problem_count_cache()
         return redirect(get_dialog_parent_url(request) or "pages:alert_silences")
-    return render(request, "problems/silence_pattern.html", {"form": form}, status=422 if form.is_bound else 200)
+    context = {"form": form, "back": reverse("pages:alert_silences")}
+    return render(request, "problems/silence_pattern.html", context, status=422 if form.is_bound else 200)
 
 
 @require_POST
@@ -89,10 +79,8 @@ def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
 
 urlpatterns: list[URLPattern] = [
     path("alerts", RedirectView.as_view(pattern_name="pages:problems", query_string=True), name="alerts"),
-    path("alerts/silences", silences_page, name="alert_silences"),
-    path("alerts/history", alert_history_page, name="alert_history"),
-    path("brokers/<id:broker_id>/alerts/silences", silences_page, name="broker_alert_silences"),
-    path("brokers/<id:broker_id>/alerts/history", alert_history_page, name="broker_alert_history"),
+    path("silenced", silences_page, name="alert_silences"),
+    path("brokers/<id:broker_id>/silenced", silences_page, name="broker_alert_silences"),
     path("alerts/silence", create_silence, name="alerts_silence"),
     path("alerts/silences/<id:silence_id>/end", end_silence, name="alert_silence_end"),
 ]

@@ -17,6 +17,8 @@ from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.core.severity import Severity
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.detectors import permissions
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.models import Broker
@@ -27,10 +29,12 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
 from tests.access.pages.conftest import definitions
 from tests.access.pages.test_page import page, words
-from tests.support.builders import make_user
+from tests.support.builders import SnapshotObject, append_snapshot, make_user
 from tests.support.cases import all_cases
 from tests.support.simulated.cluster import SimulatedCluster
 from tests.support.simulated.large_definitions import generate_definitions as large
+from tests.support.warren.detectors import run_detector
+from tests.support.warren.pages import Page, signed_in
 
 RISK = {"code": "unanchored", "user": "shipping", "vhost": "shop", "permission": "read", "expression": "orders"}
 
@@ -94,7 +98,8 @@ def test_accepted_risk_reappears_when_the_acceptance_expires(administrator: Clie
     assert administrator.post(address, {**RISK, "days": "30", "reason": "Moves in March"}).status_code == 302
     said = words(page(administrator, shop, "/findings"))
     assert "also matches" not in said
-    assert "Moves in March" in said
+    assert "1 silenced" in said
+    assert "Moves in March" in Page.open(administrator, "/silenced").text
     assert AuditEntry.objects.filter(action="access.accept_risk", outcome="done").exists()
     AcceptedRisk.objects.update(until=timezone.now() - dt.timedelta(minutes=1))
     assert "also matches" in words(page(administrator, shop, "/findings"))
@@ -154,3 +159,31 @@ def test_only_administrators_accept_risks(operator: Client, administrator: Clien
     assert operator.post(f"{address}/{risk.pk}/reopen").status_code == 403
     assert administrator.post(f"{address}/{risk.pk}/reopen").status_code == 302
     assert not AcceptedRisk.objects.exists()
+
+
+def test_silenced_list_shows_a_risk_only_to_its_operators(
+    administrator: Client, operator: Client, of_mail: Client, shop: Broker
+) -> None:
+    administrator.post(f"/brokers/{shop.pk}/access/findings/accept", {**RISK, "days": "30", "reason": "Known"})
+    viewer = signed_in(make_user("vera", Role.VIEWER))
+    texts = [Page.open(client, "/silenced").text for client in (administrator, operator, of_mail, viewer)]
+    assert ["Not anchored: shipping in shop on depot" in text for text in texts] == [True, True, False, False]
+    assert ["Silenced 1" in text for text in texts] == [True, True, False, False]
+    assert ["End now" in text for text in texts] == [True, False, False, False]
+    assert "No silences" in Page.open(administrator, "/silenced").press("End now").text
+    assert AuditEntry.objects.filter(action="access.reopen_risk", outcome="done").exists()
+
+
+def test_a_risk_has_the_same_actions_under_access_and_under_problems(
+    administrator: Client, operator: Client, shop: Broker
+) -> None:
+    def list_actions(client: Client, path: str) -> set[str]:
+        main = client.get(path).text.partition("<main")[2].partition("</main")[0]
+        return set(re.findall(r'href="(/brokers/\d+/[^"]+)"[^>]*data-dialog', main))
+
+    append_snapshot(shop, {Kind.VHOST: [SnapshotObject("", name) for name in ("/", "mail", "shop")]})
+    run_detector(permissions.DETECTOR, shop)
+    for client in (operator, administrator):
+        actions = list_actions(client, f"/brokers/{shop.pk}/access/findings")
+        assert list_actions(client, "/recommendations") == actions
+    assert any("/accept?" in url for url in actions)

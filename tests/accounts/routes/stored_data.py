@@ -256,7 +256,7 @@ def _store_problems(broker: Broker) -> dict[str, Any]:
     system = SystemProblem.objects.create(kind="disk", severity="warning", title="classified", started_ms=1, found_ms=1)
     return {
         "problems": problem.fault.key,
-        "seen": ExpectForm(problem.finding, None, None).fault,
+        "seen": ExpectForm(EVERYTHING, problem, None).fault,
         "incidents": problem.incident.key,
         "groups": compute_group_id(problem),
         **dict.fromkeys(("expected", "expectations"), expected.pk),

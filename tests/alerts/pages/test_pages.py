@@ -12,7 +12,6 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.alerts.queries.history import PAGE_SIZE
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
 from tests.alerts.rows import make_rule, make_webhook
@@ -108,7 +107,7 @@ def test_released_alerts_topic_still_serves_firing_and_pending_alerts(shop, admi
         load_rights(make_user("y", Role.VIEWER)), {"tab": "pending"}, parse_time_zone(""), now_ms()
     )
     assert f"a.{rule.pk}.{shop.pk}.pending.value" in view.cells
-    assert "1 pending" in get_page_text(admin.get("/alerts/pending", follow=True))
+    assert "1 not firing yet" in get_page_text(admin.get("/alerts/pending", follow=True))
 
 
 def test_rules_can_be_created_from_templates(shop, admin):
@@ -162,45 +161,3 @@ def test_channels_are_added_and_tested(shop, admin, refusing_url):
     admin.post(f"/settings/notifications/{channel.pk}/test")
     assert "Could not send a test to on-call" in get_page_text(admin.get("/settings/notifications"))
     assert "Failing since" in get_page_text(admin.get("/settings/notifications"))
-
-
-@pytest.mark.parametrize("read_at_once", [400, 5])
-def test_history_pagination_skips_no_entries(shop, admin, monkeypatch, read_at_once):
-    """More rules fire in one poll than fit on a page, and one more fired earlier."""
-    monkeypatch.setattr("dashboard.alerts.queries.history._AT_ONCE", read_at_once)
-    at_ms = now_ms() - 60_000
-    for number in range(PAGE_SIZE + 2):
-        rule, fired_ms = make_rule(f"Rule {number:02}"), at_ms - 60_000 * (number == PAGE_SIZE + 1)
-        alert = fire(rule, shop, "payments", "capture", fired_ms=fired_ms)
-        alert.changes.create(at_ms=fired_ms, before="pending", after="firing")
-    first = admin.get("/alerts/history")
-    older = admin.get("/alerts/history" + re.search(r'href="(\?before=\d+)"', read_html(first))[1])
-    shown = [re.findall(r"Rule \d\d", get_page_text(answer)) for answer in (first, older)]
-    assert shown[1] == [f"Rule {PAGE_SIZE + 1}"]
-    assert sorted(shown[0] + shown[1]) == [f"Rule {number:02}" for number in range(PAGE_SIZE + 2)]
-
-
-def test_history_groups_simultaneous_changes(shop, admin):
-    rule = make_rule("Waits long")
-    at_ms = now_ms() - 60_000
-    for slot, (vhost, name) in enumerate((("payments", "capture"), ("birch", "stock"))):
-        alert = fire(
-            rule,
-            shop,
-            vhost,
-            name,
-            slot=slot,
-            state=AlertPhase.ENDED,
-            began_ms=at_ms,
-            fired_ms=at_ms,
-            ended_ms=at_ms + 30_000,
-        )
-        alert.changes.create(at_ms=at_ms, before="pending", after="firing")
-        alert.changes.create(at_ms=at_ms + 30_000, before="recovering", after="ended")
-    said = get_page_text(admin.get("/alerts/history"))
-    assert re.search(r"Resolved: Waits long on 2 queues \( ?shop ?\) Lasted 30 s .* Fired: Waits long", said)
-    viewer = make_client(make_user("viewer", (Role.VIEWER, shop, "birch")))
-    assert "Fired: Waits long on stock" in get_page_text(viewer.get("/alerts/history"))
-    assert "Fired: Waits long on capture" in get_page_text(
-        admin.get(f"/brokers/{shop.pk}/alerts/history?vhost=payments")
-    )

@@ -57,7 +57,7 @@ class Shop(Cluster):
 
     def open_dialog(self) -> Page:
         [problem] = self.list_problems()
-        return Page.open(self.client, problem["url"]).follow("This is expected…")
+        return Page.open(self.client, f"{problem['url']}/expect")
 
     def build_objects(self, step: int) -> dict[Kind, list[SnapshotObject]]:
         if self.dropped and get_latest_snapshot(self.broker.pk):

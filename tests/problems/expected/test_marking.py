@@ -27,7 +27,7 @@ from tests.support.cases import all_cases
 from tests.support.warren.detectors import store_findings
 from tests.support.warren.pages import Page, signed_in
 
-MARK = "Mark as expected"
+MARK = "Silence"
 ODD = Finding(code="odd", kind="vhost", vhost="/", name="/", severity=Severity.WARNING, title="Odd")
 
 
@@ -61,7 +61,7 @@ def test_api_requires_the_operator_role_and_audits(shop, path):
     assert viewer.get("/expectations")["items"] == [created]
     assert stranger.get("/expectations")["items"] == []
     assert [one["expectation_id"] for one in shop.list_problems("status=expected")] == [created["id"]]
-    assert "Retired" in Page.open(shop.client, "/expected").text
+    assert "Retired" in Page.open(shop.client, "/silenced").text
     undo = f"/brokers/{shop.broker.pk}/expectations/{created['id']}"
     assert [api.status(undo, "DELETE") for api in (viewer, stranger, shop.api, shop.api)] == [403, 404, 204, 404]
     assert len(shop.list_problems()) == 1
@@ -77,7 +77,7 @@ def test_dialog_rejects_bad_input_and_a_problem_that_has_changed(shop, path):
     shop.ready = 5000
     shop.wait(30)
     assert "The level is now 5,000 messages waiting" in dialog.press(MARK).text
-    assert signed_in(make_user("vera", Role.VIEWER)).get(path).status_code == 403
+    assert signed_in(make_user("vera", Role.VIEWER)).get(path, follow=True).status_code == 403
     assert not Expectation.objects.exists()
 
 
@@ -86,7 +86,7 @@ def test_a_work_pattern_hides_the_problem_only_until_it_applies(shop, path):
     Page.open(shop.client, path).press(MARK, when="pattern", work_pattern="batch", work_interval="1d", reason="Export")
     assert QueueProfile.objects.values_list("work_pattern", "work_interval").get() == ("batch", "1d")
     assert shop.list_problems() == []
-    assert "Periodic batches, 1d Export" in Page.open(shop.client, "/expected").text
+    assert "Periodic batches, 1d Export" in Page.open(shop.client, "/silenced").text
     # The simulated polls ignore the pattern, like those of a queue whose batch is late.
     shop.wait(150)
     assert len(shop.list_problems()) == 1
@@ -142,7 +142,7 @@ def test_a_teams_pattern_covers_later_faults_up_to_their_level(shop, apply_file)
     apply_file("- {name: Events, expected: [{problem: unroutable, name: '*'}]}")
     shop.drop_rate = 20 / 60
     assert shop.wait(240) == []
-    assert "Remove the entry" in Page.open(shop.client, "/problems", status="expected").press("Not expected").text
+    assert "Remove the entry" in Page.open(shop.client, "/problems", status="silenced").press("End silence").text
     shop.drop_rate = 4
     assert shop.wait(180) == ["Warning"]
 
@@ -202,8 +202,8 @@ def test_undo_clears_the_ending_of_a_problem_that_an_alert_kept_open(shop, path)
     shop.wait(60)
     Page.open(shop.client, path).press(MARK)
     shop.wait(30)
-    assert Occurrence.objects.get(ended_ms=None).ending == "Marked as expected by olga."
-    Page.open(shop.client, "/expected").press("Undo")
+    assert Occurrence.objects.get(ended_ms=None).ending == "Silenced by olga until it gets worse."
+    Page.open(shop.client, "/silenced").press("End now")
     shop.wait(30)
     assert Occurrence.objects.get(ended_ms=None).ending == ""
 
@@ -249,7 +249,7 @@ def test_a_teams_number_covers_only_its_own_measured_harm(shop, apply_file, cloc
 def test_the_first_level_sets_only_a_default_upper_level(shop, body, up_to):
     shop.wait(30)
     store_findings(shop.broker, "timeouts", ODD)
-    assert shop.api.call("POST", shop.open_dialog().path, body).json()["up_to"] is None
+    assert shop.api.call("POST", shop.open_dialog().path.replace("/silence", "/expect"), body).json()["up_to"] is None
     for level in (20, 5000):
         store_findings(shop.broker, "timeouts", replace(ODD, level=level))
         shop.wait(30)
@@ -266,7 +266,7 @@ def test_the_tab_counts_the_rows_that_the_user_can_see(shop, path, apply_file):
     apply_file("- {name: A, expected: [{problem: unroutable, vhost: /}]}")
     stranger = signed_in(make_user("sam", (Role.OPERATOR, shop.broker, "other")))
     counts = [
-        {tab.label: tab.count for tab in client.get("/problems").context["nav"].tabs}["Expected"]
+        {tab.label: tab.count for tab in client.get("/problems").context["nav"].tabs}["Silenced"]
         for client in (shop.client, stranger)
     ]
     assert counts == ["3", "0"]
@@ -281,7 +281,7 @@ def test_a_reached_limit_is_an_outage_only_if_it_refuses_clients(shop, is_refusi
     text = shop.open_dialog().text
     assert ("That is an outage" in text) == is_refusing
     assert ("Every time" in text) == ("team files" in text) == (not is_refusing)
-    assert "Reopen above" not in text
+    assert "Notify above" not in text
 
 
 @pytest.mark.slow

@@ -36,8 +36,8 @@ def test_the_answer_no_creates_a_problem_and_is_not_asked_again(shop):
     shop.publish_rate = 5
     assert shop.wait(90) == []
     page = Page.open(shop.client, "/recommendations")
-    assert "This is expected…" in page.links
-    page.press("Not expected")
+    assert "Silence…" in page.links
+    page.press("Treat as a problem")
     assert shop.wait(120) == ["Critical"]
     assert shop.list_questions() == []
 
@@ -79,7 +79,7 @@ def test_similar_questions_are_answered_together_at_their_own_levels(shop):
     levels = range(10, 80, 10)
     findings = [Finding(name=f"x{level}", level=level, severity=Severity.WARNING, **common) for level in levels]
     store_findings(shop.broker, "timeouts", *findings)
-    Page.open(shop.client, "/recommendations").follow("This is expected…").press("Mark as expected", similar="on")
+    Page.open(shop.client, "/recommendations").follow("Silence…").press("Silence", similar="on")
     assert shop.list_questions() == []
     assert sorted(one["up_to"] for one in shop.api.get("/expectations")["items"]) == [2 * level for level in levels]
 
@@ -95,7 +95,7 @@ def test_a_cache_is_one_question_and_still_reports_growth(shop, code):
     )
     store_findings(shop.broker, "timeouts", drops)
     assert [one["code"] for one in shop.list_questions()] == [code]
-    Page.open(shop.client, "/recommendations").follow("This is expected…").press("Mark as expected")
+    Page.open(shop.client, "/recommendations").follow("Silence…").press("Silence")
     assert shop.wait(150) == shop.list_questions() == []
     shop.ready = 5000
     assert shop.wait(120) == ["Warning"]

@@ -18,7 +18,7 @@ from tests.support.builders import EVERYTHING
 from tests.support.warren.detectors import store_findings
 from tests.support.warren.pages import Page
 
-MARK = "Mark as expected"
+MARK = "Silence"
 
 
 @pytest.mark.gate
@@ -38,10 +38,10 @@ def test_a_second_publisher_reopens_expected_drops(shop, settings, clock):
     dialog.press(MARK)
     assert shop.list_problems() == list_rates_with_warning() == []
     assert shop.wait(120) == ["Ended"]
-    assert "Marked as expected by olga" in shop.sent[0].text
+    assert "Silenced by olga" in shop.sent[0].text
     shop.drop_rate += 4
     assert shop.wait(150) == ["Warning"]
-    assert "Worse than expected: it rose above 40 unroutable messages per minute" in shop.sent[0].text
+    assert "Worse than when it was silenced: it rose above 40 unroutable messages per minute" in shop.sent[0].text
 
 
 @pytest.mark.slow
@@ -49,7 +49,7 @@ def test_a_level_near_the_upper_level_does_not_flap(shop):
     shop.drop_rate = 20 / 60
     shop.wait(150)
     dialog = shop.open_dialog()
-    assert shop.api.status(dialog.path.replace("/expect", "/acknowledge"), "POST", {}) == 200
+    assert shop.api.status(dialog.path.replace("/silence", "/acknowledge"), "POST", {}) == 200
     dialog.press(MARK)
     shop.wait(120)
     sent = []
@@ -80,7 +80,7 @@ def test_expected_drops_do_not_hide_a_dead_consumer(shop, marked_in):
     shop.consumers = 0
     assert shop.wait(180) == ["Warning"]
     assert "No consumers" in shop.sent[0].title
-    Page.open(shop.client, "/expected").press("Undo")
+    Page.open(shop.client, "/silenced").press("End now")
     shop.wait(30)
     assert "losing_messages" in [one["code"] for one in shop.list_problems()]
 

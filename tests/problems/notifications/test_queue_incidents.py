@@ -205,11 +205,11 @@ def test_finding_sets_its_delay_and_links_to_this_is_expected(scene):
     scene.report(replace(FAILING, delay_ms=0))
     [message] = scene.run(30)["chat"]
     assert message.lines[0] == "The evidence."
-    assert message.text.endswith(f"This is expected: {message.link}/expect")
+    assert message.text.endswith(f"Silence: {message.link}/expect")
     post(scene, FAILING, "expect", reason="A test", seen="rejecting warning False", when="once")
     [ended] = scene.run(180, 60)["chat"]
     assert ended.title == "Ended: Failing (pay.a on shop)"
-    assert "Marked as expected by ada" in ended.text
+    assert "Silenced by ada" in ended.text
 
 
 def test_silenced_symptom_does_not_cover_a_new_one(scene, clock):

@@ -8,6 +8,8 @@ from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import get_active_silences
+from brokers.alerts.tasks import tidy
+from brokers.alerts.weekly_hours import WEEKDAYS
 from brokers.problems.notifications.compose import create_due_notifications
 from dashboard.accounts.rights import Role
 from tests.alerts.receivers import http_receiver
@@ -15,6 +17,7 @@ from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
 
@@ -103,3 +106,37 @@ def test_invalid_hours_are_rejected(site):
     for body in ({"weekly": None}, {"ends": "2027-04-01T00:00Z"}, *({"weekly": NIGHT | one} for one in wrong)):
         assert site.api.status("/alerts/silences", "POST", SILENCE | body) == 422, body
     assert not Silence.objects.exists()
+
+
+def test_both_dialogs_create_weekly_silences_that_the_list_can_end(site):
+    client = signed_in(make_user("mara", Role.OPERATOR))
+    site.faults["pay.a"] = "stopped"
+    site.poll(60)
+    entered = NIGHT | {"period": "weekly", "reason": "Backup"}
+    dialogs = [Page.open(client, "/problems").follow("Silence…"), Page.open(client, "/silenced").follow("New silence…")]
+    for dialog in dialogs:
+        for wrong, error in (
+            ({"days": []}, "Select at least one day."),
+            ({"start_time": ""}, "Enter a time such as 22:00."),
+            ({"time_zone": "Berlin"}, "Select a time zone."),
+            ({"days": WEEKDAYS, "end_time": "22:00"}, "These hours would never end."),
+        ):
+            refused = dialog.press("Silence", **entered | wrong)
+            assert (refused.status, error in refused.text) == (422, True), wrong
+        dialog.press("Silence", **entered)
+    assert [one.weekly for one in Silence.objects.all()] == [NIGHT, NIGHT]
+    site.go_to("03-27 22:00")  # No worker has renewed them.
+    for count in (2, 1):
+        listed = Page.open(client, "/silenced")
+        assert f"Silenced {count}" in listed.text
+        assert "Sat 22:00–06:00 (Europe/Berlin)" in listed.text
+        listed.press("End now")
+    assert get_active_silences(site.clock.now_ms) == []
+
+
+def test_cleanup_keeps_a_weekly_silence_from_an_old_backup(site, clock):
+    site.api.call("POST", "/alerts/silences", SILENCE)
+    site.api.call("POST", "/alerts/silences", {"reason": "Once", "ends": "2027-03-21T00:00Z"})
+    clock.advance(1000 * 86_400)
+    tidy()
+    assert [one.reason for one in Silence.objects.all()] == ["Backup"]

@@ -74,7 +74,7 @@ def test_operator_acknowledges_until_the_problem_resolves(warren: Installation) 
     assert AuditEntry.objects.filter(subject=TITLE).count() == 3
     warren.run(2, partial(record_run, "Job cleanup", function=list))
     assert client.post(api, {}, "application/json").status_code == 409
-    assert TITLE in client.get("/problems?status=resolved").text
+    assert TITLE in client.get("/history").text
 
 
 def test_critical_alert_is_listed_before_a_system_warning() -> None:

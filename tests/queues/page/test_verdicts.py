@@ -86,8 +86,8 @@ def test_an_expected_finding_is_neutral():
     shop = Shop(ready=9, consumers=0, consumer_state=5)
     key = shop.report(code="no_consumer", title="No consumers").get_identity(shop.broker.pk).key
     assert shop.read_verdict() == ("stopped", "No consumers", "warning")
-    Page.open(shop.client, reverse("pages:problem_expect", args=[shop.broker.pk, key])).press("Mark as expected")
-    assert shop.read_verdict() == ("stopped", "No consumers (expected)", "idle")
+    Page.open(shop.client, reverse("pages:problem_expect", args=[shop.broker.pk, key])).press("Silence")
+    assert shop.read_verdict() == ("stopped", "No consumers (silenced)", "idle")
     assert "warning" not in {line.tone for line in shop.page.context["page"].status.lines}
 
 

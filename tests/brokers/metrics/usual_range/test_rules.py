@@ -62,7 +62,13 @@ def test_silent_publisher_alert_resolves_when_bursts_resume(shop):
         if number % 12 == 0:
             evaluate_rules(shop.id)
             states.append(build_rule_rows([rule], START)[0].word)
-    assert [state for state, _ in groupby(states)] == ["Normal", "1 pending", "1 firing", "1 recovering", "Normal"]
+    assert [state for state, _ in groupby(states)] == [
+        "Normal",
+        "1 not firing yet",
+        "1 firing",
+        "1 recovering",
+        "Normal",
+    ]
     assert states.index("1 firing") == 10
 
 
