@@ -57,7 +57,7 @@ def _validate_problem_code(code: str) -> str:
             "Enter a problem code in lowercase, such as no_consumer. “Silence › Until it gets worse” shows the code."
         )
     if code in OUTAGES:
-        raise ValueError("An outage can be expected only once. Mark it on its page, or use a silence for maintenance.")
+        raise ValueError("A team file can’t silence an outage. Silence it on its page instead.")
     return code
 
 

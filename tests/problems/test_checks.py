@@ -80,7 +80,7 @@ def test_known_problems_stay_listed_if_rechecking_fails() -> None:
     assert len(run_advice_check(Result([make_advice("a"), make_advice("b")]))) == 2
     assert len(run_advice_check(None)) == 2
     text = Page.open(signed_in(make_user(None, Role.OPERATOR)), "/problems").text
-    assert "The last advice check failed on “shop”. The broker returned invalid JSON." in text
+    assert "The last topology check failed on “shop”. The broker returned invalid JSON." in text
     assert "The first permission check has not finished on “shop”." in text
     assert run_advice_check(Result(unread_vhosts={"b"})) == ["Advice in b on mail"]
 

@@ -72,14 +72,14 @@ def _read_silences(rights: Rights, brokers: Mapping[int, Broker], vhost: str) ->
         is_ended = silence.ends_ms <= now_ms
         is_scheduled = silence.starts_ms > now_ms and not is_ended
         period = f"From {format_time_of_day(silence.starts_ms)} until" if is_scheduled else "Until"
-        hours = get_weekly_hours(silence)
+        hours = None if is_ended else get_weekly_hours(silence)
         broker_id = broker_ids.get(unescape_glob(silence.broker))
         may_end = not is_ended and _is_operator(rights, broker_id, unescape_glob(silence.vhost) if broker_id else "")
         yield SilencedRow(
             what=describe_silence(silence),
             period="Ended" if is_ended else period,
             ends_ms=silence.ends_ms,
-            terms=f"Every week: {hours}" if hours else "",
+            terms=f"Repeats: {hours}" if hours else "",
             reason=silence.reason,
             author=silence.created_by,
             created_ms=silence.created_ms,

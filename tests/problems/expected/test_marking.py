@@ -151,8 +151,8 @@ def test_a_teams_pattern_covers_later_faults_up_to_their_level(shop, apply_file)
     ("entries", "error"),
     [
         ("{problem: No consumers, name: a}", "Enter a problem code"),
-        ("{problem: node_down, name: '*'}", "expected only once"),
-        ("{problem: link_down, name: '*', up_to: 1}", "expected only once"),
+        ("{problem: node_down, name: '*'}", "silence an outage"),
+        ("{problem: link_down, name: '*', up_to: 1}", "silence an outage"),
         ("{problem: deleted_with_messages, name: '*'}", "requires a number"),
         ("{problem: purged, name: '*', up_to: any}", "requires a number"),
         ("{problem: unroutable}", "Enter a broker, vhost or name"),

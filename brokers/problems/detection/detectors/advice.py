@@ -99,7 +99,7 @@ def _compute_metric_medians(broker_id: int, metrics: Sequence[str], now_ms: int)
 
 DETECTOR = Detector(
     name="advice",
-    label="Advice check",
+    label="Topology check",
     detect=collect_configuration_advice,
     schedule=Schedule.ROUTINE,
     source=Source.ADVICE,

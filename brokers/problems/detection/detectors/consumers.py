@@ -42,7 +42,7 @@ _TEMPLATES = {
         code=Code.NO_CONSUMER,
         title="No consumers",
         advice="Start the application that consumes the queue, and check its logs to see why it stopped. "
-        "If the queue is processed in batches or is unused, mark this as expected.",
+        "If the queue is processed in batches or is unused, silence this until it gets worse.",
         weight=10,
     ),
     ConsumerState.STALLED: _build_template(
@@ -50,7 +50,7 @@ _TEMPLATES = {
         title="Stalled",
         advice="Check the consumer’s logs and dependencies. If it hangs, restart it or close its connection. "
         "If it is idle, check for a missing ack. "
-        "If jobs normally take this long, mark this as expected.",
+        "If jobs normally take this long, silence this until it gets worse.",
         weight=8,
     ),
     ConsumerState.FALLING_BEHIND: _build_template(

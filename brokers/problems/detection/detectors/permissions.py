@@ -102,7 +102,7 @@ def _build_finding(index: PermissionIndex, finding: AccessFinding, urls: dict[st
         vhost=vhost,
         name=user,
         severity=finding.severity,
-        title=_TITLES.get(finding.code, "Permission finding"),
+        title=_TITLES.get(finding.code, "Permission risk"),
         detail=detail,
         links=tuple(links),
     )
