@@ -34,7 +34,6 @@ _TABS: Final = {
     "access_vhosts": {"add_vhost": "Add vhost", "set_vhost_limits": "Set vhost limits", "delete_vhost": "Delete vhost"},
 }
 TITLES: Final = {operation: title for titles in _TABS.values() for operation, title in titles.items()}
-_EXPRESSION: Final = "Regular expression. Leave blank to deny."
 _MOST_NAMES: Final = 1_000
 _KEYS: Final = ("user", "vhost", "exchange")
 _MANY_VHOSTS: Final = ("vhosts", "vhost_pattern")
@@ -52,9 +51,9 @@ class AccessEditForm(Form):
     vhost = Name("Vhost", attrs={"list": "access-vhosts"})
     exchange = Name("Exchange", "Enter the name of a topic exchange.", example="amq.topic")
     only = Choice("Permissions to change")
-    configure = Name("Configure", _EXPRESSION)
-    write = Name("Write", _EXPRESSION)
-    read = Name("Read", _EXPRESSION)
+    configure = Name("Configure", example="No access")
+    write = Name("Write", example="No access")
+    read = Name("Read", example="No access")
     tags = Name(
         "Tags",
         "Separate tags with commas. The tags are “administrator”, “monitoring”, “policymaker” and “management”. "

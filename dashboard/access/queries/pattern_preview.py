@@ -74,6 +74,8 @@ class PatternPreview:
 
     def iter_groups(self) -> Iterator[NameGroup]:
         """Yield the lists that have names, the most important first. Built-in exchanges come last in a list."""
+        # Only a pattern that is being changed needs its names at a glance.
+        visible = _VISIBLE_NAMES if self.is_changed else 0
         for label, resources, shows_kind in (
             ("Lost, in use", self.lost_in_use, True),
             ("Lost", self.lost, True),
@@ -83,7 +85,7 @@ class PatternPreview:
         ):
             if names := sorted(resources, key=lambda one: one.name in BUILT_IN):
                 omitted = max(len(names) - _LISTED_NAMES, 0)
-                yield NameGroup(label, names[:_VISIBLE_NAMES], names[_VISIBLE_NAMES:_LISTED_NAMES], omitted, shows_kind)
+                yield NameGroup(label, names[:visible], names[visible:_LISTED_NAMES], omitted, shows_kind)
 
 
 def preview_pattern(access: VisibleAccess, user: str, vhost: str, permission: str, pattern: str) -> PatternPreview:

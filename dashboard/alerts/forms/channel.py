@@ -104,7 +104,8 @@ class InlineChannelForm(ChannelForm):
 
     @property
     def more_fields(self) -> list[forms.BoundField]:
-        return [self[self.settings[one.name]] for one in list_form_fields(self.kind) if not one.required]
+        optional = (self.settings[one.name] for one in list_form_fields(self.kind) if not one.required)
+        return [self[name] for name in ("name", *optional)]
 
     @property
     def has_more_errors(self) -> bool:

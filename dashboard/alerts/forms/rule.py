@@ -91,7 +91,7 @@ class RuleForm(SelectionForm):
     dead_letters = fields.Checkbox("Dead-letter queues only")
     threshold = fields.Text(attrs={"aria-label": "Threshold"})
     window = fields.Minutes(default_ms=0, hint=_UNIT_HINT, example="no averaging", attrs={"class": "grow"})
-    sum = fields.Checkbox("Compare the sum of the selection", "Each broker gets one alert.")
+    sum = fields.Checkbox("Compare the sum of the selection", "Each broker gets one problem.")
     clear = fields.Text(example="the threshold")
     resolve_after = fields.Minutes("Resolve after", default_ms=None, hint=_UNIT_HINT, example="1 to 2 minutes")
     labels = fields.Text("Labels", "For Alertmanager and webhooks, one per line.", rows=2, example="service=checkout")
@@ -101,9 +101,9 @@ class RuleForm(SelectionForm):
     escalate_to = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
     escalate_after = fields.Minutes("Escalate after", default_ms=DEFAULT_ESCALATE_AFTER_MS)
     mute_recurring = fields.Checkbox(
-        "Mute recurring alerts",
-        "If a queue’s alert resolves on its own 3 times in 4 days, Warren mutes the alert. "
-        "You are still notified about unusually long alerts.",
+        "Silence recurring problems",
+        "If a queue’s problem resolves on its own 3 times in 4 days, Warren silences it. "
+        "An unusually long one still notifies.",
     )
     note = fields.Text("Instructions or runbook URL", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE})
 

@@ -43,7 +43,7 @@ def test_only_visible_vhost_shows_patterns(of_mail, shop):
 
 def test_preview_lists_matches_gains_and_losses(operator, shop):
     text = preview(operator, shop, "paid|orders$")
-    assert "Matches 2 of 4 queues and 1 of 1 exchange in shop. 2 gained, 1 lost. No usage is recorded" in text
+    assert "Matches 2 of 4 queues, 1 of 1 exchange. 2 gained, 1 lost. No usage is recorded" in text
     assert text.endswith(
         "Lost queue orders.created Gained exchange orders queue old-orders "
         "Queues old-orders orders.paid Exchanges orders"

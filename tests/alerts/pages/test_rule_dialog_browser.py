@@ -28,11 +28,11 @@ def test_threshold_reaches_a_new_channel_in_five_clicks(page, make_dashboard, an
     page.add_init_script("addEventListener('pointerdown', () => countClick(), true)")
     page.on("request", lambda request: urls.append(request.url))
     queue_url = f"{server.url}/brokers/1/queue?vhost={vhost}&name=orders"
-    wait_until(lambda: "Create alert: Depth" in page.request.get(queue_url).text(), SLOW_S, "the queue is known")
+    wait_until(lambda: "Alert rule: Depth" in page.request.get(queue_url).text(), SLOW_S, "the queue is known")
     page.goto(queue_url)
 
     with http_receiver() as receiver:
-        page.get_by_role("link", name="Create alert: Depth").click()
+        page.get_by_role("link", name="Alert rule: Depth").click()
         dialog = page.get_by_role("dialog")
         expect(dialog.get_by_role("textbox", name="Threshold")).to_be_focused()
         page.keyboard.type("5")
@@ -71,7 +71,7 @@ def test_full_form_keeps_a_new_channels_secret_through_errors(page, complaints, 
         page.get_by_text("Add a channel").click()
         page.get_by_label("Webhook", exact=True).click()
         page.get_by_label("URL", exact=True).fill(receiver.url)
-        page.get_by_label("Send a test notification").check()
+        page.get_by_label("Send a test").check()
         page.get_by_label("Object type").select_option("node")
         expect(page.get_by_label("Nodes", exact=True)).to_be_visible()
         page.get_by_text("More options", exact=True).click()

@@ -77,7 +77,7 @@ def test_probes_can_be_run_and_scheduled_from_the_page(any_broker, vhost):
     assert client.post(address, {"act": "now", "vhost": vhost, "queue_type": "classic"}).status_code == 302
     said = get_page_text(client.get(address))
     assert "Passed" in said
-    assert "Create alert" in said
+    assert "Add alert rule" in said
     assert all(step.value.capitalize() in said for step in flow.Step)
     assert AuditEntry.objects.get(action="probe.run").outcome == "done"
 

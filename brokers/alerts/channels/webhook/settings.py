@@ -24,7 +24,7 @@ class Webhook(Settings, frozen=True, kw_only=True):
         str,
         Meta(
             title="URL",
-            description="The URL may contain a secret, so only its host is shown after you save.",
+            description="Hidden after saving.",
             max_length=2000,
             extra={"secret": True},
         ),
