@@ -243,4 +243,4 @@ def test_expected_dialog_names_the_incidents_alert_that_keeps_firing(scene):
     scene.detect(FAILING)
     url = get_problem_url(FAILING.get_identity(scene.broker.pk))
     dialog = Page.open(scene.client, url).follow("Silence…")
-    assert "This silences “Failing” on pay.a. The alert rule “Lag” keeps firing." in dialog.text
+    assert "This silences “Failing” on pay. The alert rule “Lag” keeps firing." in dialog.text

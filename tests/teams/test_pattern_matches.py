@@ -6,6 +6,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import save_object_details_and_deletions
+from brokers.teams.document import PatternDocument, set_team_patterns
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Role
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
@@ -17,7 +18,9 @@ def test_form_and_team_page_agree_before_and_after_the_poll_that_follows_new_set
     broker = make_broker("shop")
     queues = [snapshot_queue("v", name, ready=0) for name in ("orders", "orders.a", "orders.b")]
     append_snapshot(broker, {Kind.QUEUE: queues})
-    team = Team.objects.create(name="Orders", queues=[{"name": "orders*", "work_queues_only": True}])
+    team = Team(name="Orders")
+    set_team_patterns(team, [PatternDocument(name="orders*", work_queues_only=True)])
+    team.save()
     client = signed_in(make_user("mara", Role.ADMINISTRATOR))
 
     def assert_both_count(number: int) -> None:

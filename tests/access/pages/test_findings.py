@@ -167,7 +167,7 @@ def test_silenced_list_shows_a_risk_only_to_its_operators(
     administrator.post(f"/brokers/{shop.pk}/access/findings/accept", {**RISK, "days": "30", "reason": "Known"})
     viewer = signed_in(make_user("vera", Role.VIEWER))
     texts = [Page.open(client, "/silenced").text for client in (administrator, operator, of_mail, viewer)]
-    assert ["Not anchored: shipping in shop on depot" in text for text in texts] == [True, True, False, False]
+    assert ["Not anchored: shipping in vhost shop on depot" in text for text in texts] == [True, True, False, False]
     assert ["Silenced 1" in text for text in texts] == [True, True, False, False]
     assert ["End now" in text for text in texts] == [True, False, False, False]
     assert "No silences" in Page.open(administrator, "/silenced").press("End now").text
@@ -185,5 +185,8 @@ def test_a_risk_has_the_same_actions_under_access_and_under_problems(
     run_detector(permissions.DETECTOR, shop)
     for client in (operator, administrator):
         actions = list_actions(client, f"/brokers/{shop.pk}/access/findings")
-        assert list_actions(client, "/recommendations") == actions
+        listed = list_actions(client, "/recommendations")
+        assert actions <= listed
+        # Under Access, similar risks share one Silence button.
+        assert all("/accept?code=other_queues" in url for url in listed - actions)
     assert any("/accept?" in url for url in actions)

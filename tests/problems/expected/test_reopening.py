@@ -31,7 +31,7 @@ def test_a_second_publisher_reopens_expected_drops(shop, settings, clock):
     shop.drop_rate = 20 / 60
     assert shop.wait(270) == ["Warning"]
     dialog = shop.open_dialog()
-    assert dialog.path in shop.sent[0].expect_link
+    assert shop.sent[0].expect_link.endswith(dialog.path.replace("/silence", "/expect"))
     assert "20 unroutable messages per minute" in dialog.text
     assert not Expectation.objects.exists()
     assert list_rates_with_warning() == ["0.3"]
