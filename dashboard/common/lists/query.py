@@ -22,7 +22,7 @@ LONGEST = 500
 _LAST_PAGE = 1_000_000
 _YES = frozenset({"1", "true", "on", "yes"})
 _NO = frozenset({"", "0", "false", "off", "no"})
-# URL parameters other than filters. `part` requests only the rows, and `format` requests a file.
+# URL parameters other than filters. `format` requests a file.
 _OTHERS = frozenset({"sort", "cols", "page", "page_size", "format"})
 # The maximum number of warnings about ignored parameters.
 _MAX_DETAILS = 4
