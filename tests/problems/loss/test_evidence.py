@@ -2,8 +2,9 @@
 
 import pytest
 
+from brokers.metrics.lag.state import ConsumerState
 from brokers.polling.models import BrokerEvent, PollState
-from brokers.problems.detection.detectors import disappearances, discards
+from brokers.problems.detection.detectors import consumers, disappearances, discards
 from brokers.timeline.models import ObservedChange
 from tests.problems.loss.support import ScriptedBroker
 from tests.support.builders import SnapshotObject
@@ -137,6 +138,17 @@ def test_expiry_notifies_after_a_consumer_outage_or_for_dead_letters(clock, deta
         shop.totals["discarded_expired_quorum"] += 60
 
     assert [one.severity for one in shop.run(7, expire).findings] == [severity]
+
+
+@pytest.mark.parametrize(
+    ("ttl_ms", "clients", "expected"),
+    [(60_000, (), []), (60_000, ("worker",), ["No consumers"]), (3_600_000, (), ["No consumers"])],
+)
+def test_offline_device_needs_no_consumer_even_if_its_expiry_is_unmeasured(clock, ttl_ms, clients, expected):
+    shop = ScriptedBroker(clock, consumers.DETECTOR)
+    queue = shop.declare("phone", 12, arguments={"x-message-ttl": ttl_ms}, last_clients=clients)
+    queue["consumer_state"] = ConsumerState.STOPPED
+    assert [one.title for one in shop.run(2).findings] == expected
 
 
 def test_purge_of_a_busy_queue_outlasts_a_rolling_restart(shop, clock):

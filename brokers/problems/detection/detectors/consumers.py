@@ -22,7 +22,9 @@ from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.findings.health.text.work import describe_missed_pace, get_queue_work
 from brokers.findings.levels import WAITING
 from brokers.metrics.lag.derived_columns import STATES_PART
+from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.lag.pace_store import get_broker_paces
+from brokers.metrics.lag.pauses import FIRST_GRACE_S
 from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -99,8 +101,15 @@ def _skip_expiring_by_design(context: Context, findings: list[Finding]) -> list[
     new = {one.slot for one in findings if one.code == Code.NO_CONSUMER} - {one.slot for one in context.previous}
     current = get_current_findings(context.broker.pk).reported if new else ()
     routine = new & {one.slot for one in current if one.code == Code.EXPIRING and one.severity is Severity.NOTICE}
+    # Expiry can't be measured during a failover, but a short TTL has passed before a missing consumer is reported.
+    queues = context.snapshot.table(Kind.QUEUE).objects if new else ()
+    routine |= {queue.slot for queue in queues if queue.slot in new and _discards_soon(get_exit_settings(queue))}
     unused = {slot for slot in routine if slot is not None and not get_queue_work(context.snapshot, slot).worked_ms}
     return [one for one in findings if one.slot not in unused]
+
+
+def _discards_soon(own: ExitSettings) -> bool:
+    return own.ttl_s < FIRST_GRACE_S and own.exchange is None and not own.detail.last_clients
 
 
 def _keep_unrecovered(context: Context, reported: set[int]) -> Iterator[Finding]:
