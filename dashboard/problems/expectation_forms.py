@@ -104,7 +104,7 @@ class ExpectForm(WorkPatternForm):
         if up_to is not None and not is_at_maximum:
             label = f"Notify above ({finding.unit})" if finding.unit else "Notify above"
             unit = "%" if finding.unit.startswith("%") else ""
-            hint = f"Now {format_level(finding.level or 0, unit)}. Leave blank for any level."
+            hint = f"Now {format_level(finding.level or 0, finding.unit)}. Leave blank for any level."
             self.fields["up_to"] = fields.Number(label, hint, implied_unit=unit)
             self.initial["up_to"] = int(up_to) if up_to.is_integer() else up_to
 

@@ -48,7 +48,8 @@ def test_findings_are_listed_until_fixed_or_accepted(any_broker: TestBroker, vho
     client = signed_in(make_user(None, Role.ADMINISTRATOR))
     assert advice.title in Page.open(client, f"/brokers/{broker.pk}/queue", vhost=vhost, name="mail").text
     assert "gone" in client.get(advice.fix_link[1]).text
-    assert [label for label, _ in finding.links] == ["Edit…", "Accept risk…"]
+    assert [label for label, _ in finding.links] == ["Edit…"]
+    assert "/findings/accept?" in finding.silence_url
 
     any_broker.api("PUT", f"exchanges/{vhost}/gone", {"type": "fanout"})
     any_broker.api("PUT", f"queues/{vhost}/dead", {"durable": True})
