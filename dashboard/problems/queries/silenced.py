@@ -62,7 +62,8 @@ def count_silenced_rows(rights: Rights, brokers: Mapping[int, Broker], vhost: st
     total = count_silences(rights, _index_by_name(brokers), vhost, clock.now_ms())
     total += expectations.count_entries(rights, brokers, vhost)
     places = _select_risks(brokers, vhost).values_list("broker_id", "vhost").annotate(count=Count("pk"))
-    return total + sum(count for broker_id, own_vhost, count in places if _is_operator(rights, broker_id, own_vhost))
+    risks: int = sum(count for broker_id, own_vhost, count in places if _is_operator(rights, broker_id, own_vhost))
+    return total + risks
 
 
 def _read_silences(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> Iterator[SilencedRow]:

@@ -36,7 +36,7 @@ def show_results(request: HttpRequest) -> HttpResponse:
 
 def _find_finished_action(rights: Rights, since_ms: int) -> list[VisibleAuditEntry]:
     since = dt.datetime.fromtimestamp(min(since_ms, clock.now_ms()) / 1000, dt.UTC)
-    own = audit_queries.get_visible_entries(rights).filter(user_id=rights.user_id, via="page", at__gte=since)
+    own = audit_queries.get_visible_entries(rights).filter(user=rights.user_id, via="page", at__gte=since)
     first = audit_queries.annotate_with_job_undo_and_replay(own).order_by("at")[:1]
     return build_visible_audit_entries(rights, [entry for entry in first if entry.outcome])
 

@@ -38,7 +38,13 @@ def build_watch(acks=450, verified_ms=301_000, **fields):
         ("done", {"sent": 78}, build_watch(), "incomplete", "78 sent, 372 not found"),
         ("done", {"sent": 440, "in_doubt": 10}, build_watch(), "incomplete", "440 sent, 10 in doubt"),
         ("done", {"sent": 450, "possible_loss": 1}, build_watch(), "incomplete", "450 sent, possible message loss"),
-        ("done", {"sent": 450, "safety_copies": 1}, build_watch(), "incomplete", "450 sent, 1 without proof of delivery"),
+        (
+            "done",
+            {"sent": 450, "safety_copies": 1},
+            build_watch(),
+            "incomplete",
+            "450 sent, 1 without proof of delivery",
+        ),
         (
             "done",
             {"sent": 448, "safety_copies": 9},
