@@ -18,8 +18,8 @@ from brokers.registry import slots
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
-from dashboard.alerts.queries.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
+from tests.alerts.rule_states import list_rule_states
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db
@@ -218,7 +218,7 @@ def test_rule_without_values_shows_no_data() -> None:
         poll(broker, place, ready=[200])
         evaluate_rules(broker.id)
     for after_ms, said in ((60_000, ["Normal"] * 3), (1_505_000, ["Normal", "No data", "No data"])):
-        assert [row.word for row in build_rule_rows(Rule.objects.order_by("name"), START + after_ms)] == said
+        assert list_rule_states(Rule.objects.order_by("name"), START + after_ms) == said
 
 
 def test_alert_resolves_when_its_queue_no_longer_matches() -> None:

@@ -180,7 +180,7 @@ def test_pages_render_while_the_permission_audit_is_running(
         monkeypatch.setattr(f"dashboard.access.views.{module}.wait_for_all_findings", lambda _access, _patience: None)
     assert "6 users, 3 vhosts." in words(page(operator, shop))
     assert "Checking 7 permission entries" in words(page(operator, shop, "/findings"))
-    assert "Still checking for findings." in words(page(operator, shop, "/user", name="shipping"))
+    assert "Still checking for recommendations." in words(page(operator, shop, "/user", name="shipping"))
 
 
 def test_paused_broker_receives_no_requests(operator: Client, shop: Broker, cluster: SimulatedCluster) -> None:

@@ -71,7 +71,7 @@ def test_tabs_are_filtered_by_the_selected_vhost(operator: Client, shop: Broker,
 def test_summary_shows_the_number_of_findings(operator: Client, shop: Broker) -> None:
     assert f"/brokers/{shop.pk}/access/totals" in read_html(operator.get("/access"))
     html = page(operator, shop, "/totals", vhost="mail")
-    assert ('aria-label="3 findings"' in html, "hx-get" in html) == (True, False)
+    assert ('aria-label="3 recommendations"' in html, "hx-get" in html) == (True, False)
     Broker.objects.filter(pk=shop.pk).update(paused=True)
     html = page(operator, shop, "/totals")
     assert ("Polling is paused" in html, "hx-get" in html) == (True, False)

@@ -28,7 +28,7 @@ DESTINATIONS = {
     "dashboard/integrations/gateway/direct_connections.py": [None],
     "dashboard/install/checks/shared_settings.py": [None],
     "dashboard/core/config/keys/registry.py": ["mfa.Authenticator.data"],
-    "dashboard/messages/views/replay_dialog.py": [None],
+    "dashboard/messages/views/replay_preview.py": [None],
     "dashboard/connections/queries/handles.py": [None],
     "dashboard/common/metrics/cell_keys.py": [None],
     "dashboard/accounts/second_factor/adapter.py": ["mfa.Authenticator.data"],

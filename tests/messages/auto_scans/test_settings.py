@@ -82,7 +82,7 @@ def test_the_status_line_shows_each_state(shop, rf):
     shop.auto_scan_rules.create()
     assert "hasn’t checked yet" in render()
     row = shop.auto_scan_queues.create(vhost="eu", queue="<b>.dlq", attempted_ms=0, has_qualified=True)
-    assert "are enabled" in render()
+    assert "Followed. Messages stay in RabbitMQ." in render()
     row.delete()
     block_queue(shop)
     assert " ".join(safety.TOO_LARGE[:2]) in render()

@@ -228,7 +228,7 @@ def test_page_includes_risky_routes_after_a_warning_and_reports_copies(page, ser
     expect(page.locator("#tap-state")).to_have_text("Watching")
     assert ("guarded", "k") in list_tap_bindings(any_broker, vhost)
     unbind_during_traffic(any_broker, vhost, channel)
-    expect(page.locator("#tap-copies")).to_contain_text("Copies may be duplicates")
+    expect(page.locator("#tap-copies")).to_contain_text("Some may be duplicates")
     assert find_axe_violations(page) == []
     page.goto(server.url + page.get_by_role("link", name="View the archive").get_attribute("href"))
     expect(page.locator(".archive")).to_contain_text("Kept by a live tap")
@@ -248,7 +248,7 @@ def test_tail_reports_safety_copies(server, any_broker, vhost, channel, is_remot
         unbind_during_traffic(any_broker, vhost, channel)
         if not is_remote:
             tail.send_signal(signal.SIGTERM)
-        assert "Copies may be duplicates" in tail.communicate(timeout=scale_timeout(30))[1]
+        assert "Some may be duplicates" in tail.communicate(timeout=scale_timeout(30))[1]
 
 
 @pytest.mark.parametrize("path", ["bindings/{}/e/orders/q/work/order.*", "queues/{}/work"])

@@ -62,5 +62,5 @@ def test_tap_stops_once_it_can_keep_no_more(broker, here, vhost, channel, monkey
         wait_for_publishes(outcomes)
         channel.queue_unbind("work", "orders", "order.*")
         assert session.ended.wait(scale_timeout(20))
-    assert "can’t keep more" in session.end_reason
+    assert "can’t archive more" in session.end_reason
     assert session.copies.counts.not_kept >= list(outcomes.values()).count("confirmed") - len(drain(channel, "work"))

@@ -91,7 +91,7 @@ def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) 
     page = read_html(client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud"))
     assert "Alert firing" in page
     assert ">Too few consumers</a>" in page
-    assert ("Suppressed by “Node stopped”" in page) == is_suppressed
+    assert ("Caused by “Node stopped”" in page) == is_suppressed
     assert "Keeping up" not in page
 
     listed = read_html(client.get(f"/brokers/{broker.pk}/queues")).partition("<tbody")[2]

@@ -16,8 +16,8 @@ from brokers.alerts.text.effective_threshold import describe_effective_threshold
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from dashboard.alerts.queries.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll
+from tests.alerts.rule_states import list_rule_states
 from tests.brokers.metrics.usual_range.weeks import store_weeks
 from tests.support.builders import append_snapshot, snapshot_queue
 
@@ -61,7 +61,7 @@ def test_silent_publisher_alert_resolves_when_bursts_resume(shop):
         poll(shop, number, published=[max(0, number // 36 - 3) * 180, 0, 0, 0])
         if number % 12 == 0:
             evaluate_rules(shop.id)
-            states.append(build_rule_rows([rule], START)[0].word)
+            states.append(list_rule_states([rule], START)[0])
     assert [state for state, _ in groupby(states)] == [
         "Normal",
         "1 not firing yet",
