@@ -119,7 +119,8 @@ def attention(recommendation: bool | None = None) -> str:
             f"Owner: {problem.team.name}." if problem.team else "",
             f"Acknowledged by {row.acknowledgment.by}." if row.acknowledgment else "",
         ]
-        text = f"{row.severity}: {row.title}: {row.object} ({place}). {row.detail}"
+        title, detail = row.api_text
+        text = f"{row.severity}: {title}: {row.object} ({place}). {detail}"
         lines.append(" ".join(["-", text, *filter(None, notes), asker.build_url(row.object_url)]))
     if more := len(problems.active) - sum(row.count for row in listed):
         page = "pages:recommendations" if recommendation else "pages:problems"

@@ -267,6 +267,7 @@ def _serialize_problem(row: ProblemRow) -> ProblemItem:
     problem, acknowledgment = row.problem, row.acknowledgment
     fault, team = problem.fault, problem.team
     finding = problem.finding
+    title, detail = row.api_text
     return ProblemItem(
         key=fault.key,
         broker_id=fault.broker_id,
@@ -275,8 +276,8 @@ def _serialize_problem(row: ProblemRow) -> ProblemItem:
         name=problem.broker.name if fault.kind == "broker" else fault.name,
         severity=problem.severity,
         status=problem.status,
-        title=row.title,
-        detail=f"{row.detail} {row.command}".strip(),
+        title=title,
+        detail=f"{detail} {row.command}".strip(),
         recommendation=problem.is_recommendation,
         code=finding.code if finding else None,
         level=finding.level if finding else None,

@@ -59,6 +59,15 @@ class ProblemRow:
     risk_url: str | None = None
 
     @property
+    def api_text(self) -> tuple[str, str]:
+        """The title and detail for programs, which find a rule's problem by the rule's name."""
+        problem = self.problem
+        has_detected_title = problem.alert and problem.finding and self.title != problem.title
+        if has_detected_title and not (self.group or self.members):
+            return problem.title, f"{self.title}. {self.detail}"
+        return self.title, self.detail
+
+    @property
     def problems(self) -> list[Problem]:
         """The problems of a queue's incident, or else `problem`."""
         return [member.problem for member in self.members] or [self.problem]
