@@ -15,7 +15,7 @@ from brokers.problems.notifications.audience import Audience
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import NotificationRoute
-from dashboard.accounts.rights import Rights
+from dashboard.accounts.rights import Rights, Role
 from dashboard.teams.queries.directory import VisibleTeams
 
 
@@ -56,6 +56,13 @@ class RecipientReader:
         return used - {name for team in self._visible_teams for name in (*team.notify, *team.escalate_to)}
 
     @cached_property
+    def _named_channels(self) -> set[str]:
+        """A user with limited grants sees only the channels of the teams within those grants."""
+        if self.rights.has_role(Role.VIEWER):
+            return {channel.name for channel in self.channels}
+        return {name for team in self._visible_teams for name in (*team.notify, *team.escalate_to)}
+
+    @cached_property
     def _visible_teams(self) -> set[Team]:
         """Membership doesn't count, because users with the same grants share their live pages."""
         visible = VisibleTeams(self.rights)
@@ -75,7 +82,7 @@ class RecipientReader:
     def _label(self, destinations: Sequence[tuple[Channel, Team | None]]) -> tuple[str, ...]:
         teams: dict[str, set[str]] = {}
         for channel, team in destinations:
-            if channel.name not in self.hidden_channels:
+            if channel.name in self._named_channels:
                 names = teams.setdefault(channel.name, set())
                 if team and channel.name in (*team.notify, *team.escalate_to) and team in self._visible_teams:
                     names.add(team.name)
