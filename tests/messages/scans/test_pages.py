@@ -52,7 +52,8 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
     Broker.objects.update(management_url="http://127.0.0.1:1")
 
     assert "Replay 90…" in fetch_page_text(admin, page)
-    assert "Replay 200… Archive 200… Export 200… Delete 200…" in fetch_page_text(admin, page)
+    assert "Replay 200… More" in fetch_page_text(admin, page)
+    assert "Archive 200… Export 200… Delete 200…" in fetch_page_text(admin, page)
     group = fetch_page_text(admin, find_group_url("SocketTimeoutException"))
     assert "Read timed out after 2000 ms calling POST /v2/captures/90" in group
     assert "Show 3 library frames" in group
