@@ -13,13 +13,17 @@ _MIN_FREE_BYTES: Final = 64 << 10
 
 
 class UndoOffer(Enum):
-    """Each value is the text that users see."""
+    """Each value is the `undo` field of a preview, which API clients may compare."""
 
-    AVAILABLE = f"Originals are kept for {KEPT_DAYS} days."
-    LOW_SPACE = "The originals may not all fit in the archive. If space runs out, the job pauses until you decide."
-    FULL = "You cannot undo this. There is no space to keep the originals."
+    AVAILABLE = f"Warren keeps an undo copy of each removed message for {KEPT_DAYS} days."
+    LOW_SPACE = "The undo copies may not all fit. If their space runs out, the job pauses until you decide."
+    FULL = "You cannot undo this. There is no space for the undo copies."
     DISABLED = "You cannot undo this. Undo is disabled."
     SKIPPED = "You cannot undo this."
+
+    @property
+    def page_text(self) -> str:
+        return _PAGE_TEXTS.get(self, self.value)
 
     @property
     def keeps_copies(self) -> bool:
@@ -32,6 +36,15 @@ class UndoOffer(Enum):
     @property
     def needs_administrator(self) -> bool:
         return self.lacks_space or self is UndoOffer.DISABLED
+
+
+_PAGE_TEXTS: Final = {
+    UndoOffer.AVAILABLE: f"Originals are kept for {KEPT_DAYS} days.",
+    UndoOffer.LOW_SPACE: (
+        "The originals may not all fit in the archive. If space runs out, the job pauses until you decide."
+    ),
+    UndoOffer.FULL: "You cannot undo this. There is no space to keep the originals.",
+}
 
 
 def check_undo(*, is_wanted: bool = True, needs_space: bool = True) -> UndoOffer:
