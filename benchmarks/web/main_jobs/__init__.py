@@ -64,7 +64,7 @@ def browse(user: Visitor, site: Site) -> None:
     page.locator("[name=management_url]").wait_for()
     user.click(page.get_by_role("heading", name="Messages and changes"))
     for name, value in {"name": "prod", **site.broker.warren_settings}.items():
-        page.locator(f"[name={name}]").fill(value)
+        page.locator(f"#broker-form [name={name}]").fill(value)
     user.leave_by(user.find("Add broker"))
     site.added_at = time.monotonic()
     queues_url = f"{site.server.url}/queues"
