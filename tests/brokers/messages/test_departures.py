@@ -87,13 +87,14 @@ def test_message_without_the_redelivered_flag_is_treated_as_new(source):
         (1, {}, MessageOutcome.SENT_BEFORE),
         (None, {}, MessageOutcome.SENT_BEFORE),
         (13, {}, None),
-        (1, {"is_quorum": True}, None),
+        (0.5, {"is_quorum": True}, MessageOutcome.SENT_BEFORE),
+        (2, {"is_quorum": True}, None),
         (1, {"counted_ms": 1, "has_grown": False}, None),
     ],
 )
-def test_only_a_classic_queue_loses_acks_just_before_a_restart(source, monkeypatch, minutes, options, outcome):
+def test_only_acks_just_before_a_restart_can_be_lost(source, monkeypatch, minutes, options, outcome):
     record_replay(source, [MessageOutcome.SENT], heard=1)
-    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: minutes and now_ms() + 60_000 * minutes)
+    monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: minutes and now_ms() + int(60_000 * minutes))
     assert load_redelivery_tracker(source, "/", "dead", **options).classify(build_message(), b"a").outcome == outcome
 
 
