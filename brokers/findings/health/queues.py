@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
@@ -32,7 +31,6 @@ class QueueGroup:
 
     - `members` holds the IDs of the queues.
     - `messages` is their total depth. For a group without consumers, it counts only ready messages.
-    - `lost_rate` is the number of messages lost per second, or NaN if the problem is not message loss.
     - `hour_ago` is their total depth about an hour ago, if known. `hour_span_s` is the exact age of that value.
     - `largest` is the name of the worst affected queue. The optional details, such as the length limit and the stuck
       consumers, refer to that queue only.
@@ -48,7 +46,6 @@ class QueueGroup:
     seen: ConsumerStateMetrics = field(default_factory=ConsumerStateMetrics)
     has_standbys: bool = False
     full: LengthLimit | None = None
-    lost_rate: float = math.nan
     hour_ago: float | None = None
     hour_span_s: float = 0
     broken: bool = False
@@ -57,11 +54,6 @@ class QueueGroup:
     limit: LengthLimit | None = None
     stuck: tuple[str, ...] = ()
     failure: QueueFailure | None = None
-
-    @property
-    def is_losing_messages(self) -> bool:
-        """Whether the queues are full and losing messages."""
-        return not math.isnan(self.lost_rate)
 
 
 def group_queues_by_consumer_problem(snapshot: LatestSnapshot) -> dict[ConsumerState, NDArray[np.intp]]:
@@ -185,7 +177,6 @@ def build_queue_group(
         full=find_reached_length_limit(
             detail, signs.ready, float(table.get_metric_values("message_bytes")[largest]), loses=rates is not None
         ),
-        lost_rate=math.nan if rates is None else float(rates.sum()),
         hour_ago=before,
         hour_span_s=span_s,
         broken=broken,
