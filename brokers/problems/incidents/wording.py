@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from functools import partial
 
 from django.urls import reverse
@@ -89,7 +90,8 @@ def _describe_alert(facts: BrokerFacts, problem: Problem, alert: AlertReport, kn
         condition = describe_missing(rule, alert.slot, alert.missing)
     elif rule.sum:
         condition += f", across {describe_selection(rule)}"
-    is_named = condition.partition(" for ")[0].casefold() in known.casefold()
+    # "Above 20" is not part of "above 200" or "above 20.5".
+    is_named = re.search(re.escape(condition.partition(" for ")[0]) + r"(?![.,]?\w)", known, re.IGNORECASE)
     parts = [] if is_named else [f"{condition[:1].upper()}{condition[1:]}."]
     if threshold := describe_effective_threshold(rule, facts.id, alert.slot, facts.at_ms or 0):
         parts.append(threshold)
