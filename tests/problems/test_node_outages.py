@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.metrics.series.metrics import Kind
-from brokers.polling.models import BrokerEvent
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.details import NodeDetail, QueueDetail
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import SnapshotObject, snapshot_queue
@@ -91,6 +91,33 @@ def test_queue_list_from_the_minority_reveals_a_partition_and_takes_no_queue_dow
     assert cluster.notify(2) == []
     cluster.down = ""
     assert cluster.notify(3) == ["Resolved: Node cut off (c on shop)"]
+
+
+def test_partition_is_recognized_soon_after_a_restart(cluster):
+    BrokerEvent.objects.create(broker=cluster.broker, kind="node_restarted", node="a", at_ms=cluster.clock.now_ms)
+    cluster.poll(300)
+    PollState.objects.update_or_create({"definitions_ms": cluster.clock.now_ms}, broker=cluster.broker)
+    cluster.down = cluster.minority = "c"
+    assert cluster.notify(3) == ["Critical: Node cut off (c on shop)"]
+
+
+def test_queue_list_from_before_two_nodes_returned_is_no_partition(cluster):
+    PollState.objects.update_or_create({"definitions_ms": cluster.clock.now_ms}, broker=cluster.broker)
+    for node in "ab":
+        BrokerEvent.objects.create(broker=cluster.broker, kind="node_up", node=node, at_ms=cluster.clock.now_ms)
+    cluster.down = cluster.minority = "c"
+    cluster.poll(10)
+    cluster.minority = ""
+    assert cluster.notify(3) == ["Warning: Node down (c on shop)"]
+
+
+def test_partition_pages_once_while_the_load_balancer_stays_with_the_majority(cluster):
+    cluster.down = cluster.minority = "c"
+    assert cluster.notify(3) == ["Critical: Node cut off (c on shop)"]
+    cluster.minority = ""
+    assert cluster.notify(9) == []
+    cluster.minority = "c"
+    assert cluster.notify(3) == []
 
 
 def test_drain_does_not_excuse_a_queue_that_is_down(cluster):

@@ -26,7 +26,7 @@ from brokers.problems.detection.detector import Context, MissingInputError, Resu
 
 # A rate says nothing about a longer gap in the polls.
 _LONGEST_GAP_S = 600
-_RETURNS = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
+RETURNS = (EventKind.NODE_UP, EventKind.NODE_RESTARTED, EventKind.NODE_JOINED)
 
 
 def require_analysis(context: Context, step: Step) -> HealthAnalysis:
@@ -47,10 +47,10 @@ def list_running_nodes(context: Context) -> list[NodeHealth]:
     return [node for node in require_analysis(context, Step.NODE_SUMMARY).nodes if node.running != 0]
 
 
-def list_returned_nodes(context: Context, kinds: Sequence[EventKind] = _RETURNS) -> set[str]:
+def list_returned_nodes(context: Context) -> set[str]:
     """Return the nodes that came back so recently that the stored replicas can still list them as offline."""
     since_ms = context.now_ms - MAINTENANCE_MINUTES * MINUTE_MS
-    events = BrokerEvent.objects.filter(broker=context.broker, kind__in=kinds, at_ms__gte=since_ms)
+    events = BrokerEvent.objects.filter(broker=context.broker, kind__in=RETURNS, at_ms__gte=since_ms)
     return set(events.values_list("node", flat=True))
 
 

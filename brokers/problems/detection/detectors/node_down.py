@@ -16,9 +16,9 @@ from brokers.findings.health.nodes import MAINTENANCE_MINUTES, NodeHealth
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.metrics.series.metrics import Kind
-from brokers.polling.models import BrokerEvent
+from brokers.polling.models import BrokerEvent, PollState
 from brokers.polling.snapshot.events import EventKind
-from brokers.problems.detection.analyzed import find_event_start, list_returned_nodes, require_analysis
+from brokers.problems.detection.analyzed import RETURNS, find_event_start, list_returned_nodes, require_analysis
 from brokers.problems.detection.detector import Context, Detector, Result
 
 _DOWN = Finding(
@@ -47,6 +47,8 @@ _CUT_OFF = replace(
 # A node that is stopping or starting can give one contradictory poll.
 _CONTRADICTIONS = 2
 _FORGET_MS = 300_000
+# After a node returns, its replicas can be listed as offline for this long.
+_RECOVERY_MS = 120_000
 
 
 class _State(Struct):
@@ -54,14 +56,28 @@ class _State(Struct):
 
     # Since when some node has been down.
     since_ms: int = 0
-    # When the nodes that are reported as down last served their metrics, or listed the queues.
+    # When the nodes that are reported as down last served their metrics.
     alive_ms: list[int] = []
+
+
+def _list_events(context: Context, since_ms: int) -> list[tuple[int, str, str]]:
+    events = BrokerEvent.objects.filter(broker=context.broker, kind__in=(*RETURNS, EventKind.NODE_DOWN))
+    return list(events.filter(at_ms__gte=since_ms).values_list("at_ms", "kind", "node"))
+
+
+def _find_switches(events: Sequence[tuple[int, str, str]]) -> set[int]:
+    """When the other side responds, some nodes go down just as others return without a restart."""
+    ups = {at_ms for at_ms, kind, _ in events if kind == EventKind.NODE_UP}
+    return {at_ms for at_ms, kind, _ in events if kind == EventKind.NODE_DOWN and at_ms in ups}
 
 
 def _has_minority_listed_queues(context: Context, down: set[str]) -> bool:
     """Return whether a queue's only online replicas are on nodes that are down, although most of its nodes run."""
-    restarted = list_returned_nodes(context, (EventKind.NODE_RESTARTED,))
-    queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects, restarted)
+    listed_ms = PollState.objects.filter(broker=context.broker).values_list("definitions_ms", flat=True).first()
+    events = _list_events(context, (listed_ms or context.now_ms) - _RECOVERY_MS)
+    switches = _find_switches(events)
+    returned = {node for at_ms, kind, node in events if kind in RETURNS and at_ms not in switches}
+    queues = locate_lasting_queues(context.snapshot.table(Kind.QUEUE).objects, returned)
     replicas = {queue.replicas for queue in queues if queue.replicas.type == "quorum"}
     return any(one.online and one.online <= down and len(one.members - down) >= one.needed for one in replicas)
 
@@ -72,14 +88,15 @@ def _find_cut_off_nodes(context: Context, state: _State, nodes: Sequence[NodeHea
     state.since_ms = state.since_ms or context.now_ms
     if all(node.uptime > 0 for node in down):
         state.alive_ms = [*state.alive_ms, context.now_ms][-_CONTRADICTIONS:]
-    if _has_minority_listed_queues(context, {node.name for node in down}):
-        state.alive_ms = [context.now_ms] * _CONTRADICTIONS
     start_ms = max(state.since_ms, context.now_ms - _FORGET_MS)
-    events = BrokerEvent.objects.filter(broker=context.broker, at_ms__gte=start_ms).values_list("at_ms", flat=True)
-    # When the other side responds, some nodes go down just as others return without a restart.
-    switches = set(events.filter(kind=EventKind.NODE_UP)) & set(events.filter(kind=EventKind.NODE_DOWN))
+    switches = _find_switches(_list_events(context, start_ms))
     contradictions = len(switches) + sum(at_ms >= start_ms for at_ms in state.alive_ms)
-    if contradictions < _CONTRADICTIONS or any(node.partitions or node.drained_ms for node in nodes):
+    names = {node.name for node in down}
+    # A load balancer can stay with the majority for long. Only a node's metrics show that it has stopped since.
+    was_cut_off = names == {one.name for one in context.previous if one.is_cut_off}
+    continues = was_cut_off and len(state.alive_ms) < _CONTRADICTIONS
+    is_partition = contradictions >= _CONTRADICTIONS or continues or _has_minority_listed_queues(context, names)
+    if not is_partition or any(node.partitions or node.drained_ms for node in nodes):
         return set()
     is_minority_view = has_majority(len(down), len(nodes))
     return {node.name for node in nodes if (node.running != 0) == is_minority_view}
