@@ -13,6 +13,7 @@ from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
+from brokers.polling.models import BrokerEvent
 from brokers.problems.notifications.compose import create_due_notifications
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
@@ -140,13 +141,30 @@ def test_node_outage_is_not_resolved_again_when_its_queue_recovers_later(db, clo
     assert not [title for title in ended if "Node down" in title]
 
 
-@pytest.mark.parametrize(("node", "expected"), [("down", ["Warning: No consumers (ship.b on shop)"]), ("ok", [])])
-def test_consumer_that_died_with_a_node_notifies_after_one_minute(db, clock, node, expected):
+@pytest.mark.parametrize(
+    ("node", "down_s", "expected"),
+    [("down", 0, ["Warning: No consumers (ship.b on shop)"]), ("down", 3600, []), ("ok", 0, [])],
+)
+def test_consumer_that_died_with_a_node_notifies_after_one_minute(db, clock, node, down_s, expected):
     create_teams()
     cluster = Cluster(clock, ("ship.b",))
     cluster.run(7200, 3600)
+    BrokerEvent.objects.create(broker=cluster.broker, kind="node_down", at_ms=clock.now_ms - 1000 * down_s)
     cluster.faults = {"a": node, "ship.b": "stopped"}
     assert cluster.run_for_titles(120).get("ship", []) == expected
+
+
+def test_node_that_keeps_restarting_does_not_hide_a_stall(db, clock):
+    create_teams()
+    cluster = Cluster(clock, ("ship.b",))
+    cluster.run(7200, 3600)
+    cluster.faults = {"ship.b": "stalled"}
+    sent = []
+    for _ in range(10):
+        BrokerEvent.objects.create(broker=cluster.broker, kind="node_restarted", at_ms=clock.now_ms + 60_000)
+        sent.append(cluster.run_for_titles(60, 60).get("ship", []))
+    assert not any(sent[:5])
+    assert ["Warning: Stalled (ship.b on shop)"] in sent
 
 
 def test_down_node_is_one_notification_per_affected_team(db, clock):

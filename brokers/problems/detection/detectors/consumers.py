@@ -31,6 +31,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (
     build_queue_findings,
     describe_consumers,
+    find_event_start,
     require_analysis,
     require_poll_part,
 )
@@ -66,6 +67,13 @@ _TEMPLATES = {
     ),
 }
 CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items()}
+# The effects of one failover are over after this long.
+_FAILOVER_MS = 300_000
+
+
+class _State(msgspec.Struct):
+    # When each queue was first found stalled during a failover, by ID.
+    stalled_ms: dict[int, int] = {}
 
 
 def _detect(context: Context) -> Result:
@@ -77,23 +85,28 @@ def _detect(context: Context) -> Result:
         template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
         findings += build_queue_findings(context.snapshot, group.members, template).values()
     findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
-    findings = _skip_stalls_in_failover(context, findings)
+    state = context.load_state(_State)
+    findings = _skip_stalls_in_failover(context, state, findings)
     findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
-    if any(node.running == 0 and node.drained_ms is None for node in analysis.nodes):
+    is_down = any(node.running == 0 and node.drained_ms is None for node in analysis.nodes)
+    if is_down and context.now_ms - (find_event_start(context, Code.NODE_DOWN) or 0) < _FAILOVER_MS:
         # RabbitMQ takes a minute to notice a frozen node, and the consumers have had their time to reconnect since.
         findings = [
             msgspec.structs.replace(one, delay_ms=OUTAGE_DELAY_MS) if one.code == Code.NO_CONSUMER else one
             for one in findings
         ]
-    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)))
+    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)), state=state)
 
 
-def _skip_stalls_in_failover(context: Context, findings: list[Finding]) -> list[Finding]:
+def _skip_stalls_in_failover(context: Context, state: _State, findings: list[Finding]) -> list[Finding]:
     """A node that rejoins reports its old unacked messages again, which nobody can ack."""
-    new = {one.slot for one in findings if one.code == Code.STALLED} - {one.slot for one in context.previous}
-    if new and context.snapshot.at_ms < ClusterHistory(context.snapshot).settled_ms:
-        return [one for one in findings if one.slot not in new]
-    return findings
+    stalled = {one.slot for one in findings if one.code == Code.STALLED and one.slot is not None}
+    new = stalled.difference(one.slot for one in context.previous)
+    is_unsettled = bool(new) and context.snapshot.at_ms < ClusterHistory(context.snapshot).settled_ms
+    state.stalled_ms = {slot: state.stalled_ms.get(slot, context.now_ms) for slot in new if is_unsettled}
+    # A node that keeps restarting must not hide a stall for good.
+    skipped = {slot for slot, since_ms in state.stalled_ms.items() if context.now_ms - since_ms < _FAILOVER_MS}
+    return [one for one in findings if one.slot not in skipped]
 
 
 def _skip_expiring_by_design(context: Context, findings: list[Finding]) -> list[Finding]:
