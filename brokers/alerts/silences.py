@@ -108,7 +108,7 @@ def validate_silence(
     elif ends_ms is None or ends_ms <= earliest_ms:
         problems["ends"] = "The end must be in the future and after the start."
     elif ends_ms - earliest_ms > LONGEST_MS:
-        problems["ends"] = "A silence can last up to a year. To mute a rule permanently, disable it."
+        problems["ends"] = "A silence can last up to a year. To silence a rule permanently, disable it."
     for name, pattern in (("broker", broker), ("vhost", vhost), *(("object", one) for one in selection.include)):
         if len(pattern) > (200 if name == "broker" else NAME_LENGTH):
             problems[name] = "This pattern is too long."

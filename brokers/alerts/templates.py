@@ -203,7 +203,7 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"above": 0, "for": "15m"},
     ),
     _build_template(
-        "Warren can't read some vhosts, so no alerts can fire in those vhosts.",
+        "Warren can't read some vhosts, so no rule can fire in those vhosts.",
         name="Vhosts can't be read",
         note="Grant the monitoring user access to these vhosts. Problems › Recommendations shows the command.",
         measure="vhosts_closed",

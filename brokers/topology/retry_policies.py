@@ -105,6 +105,6 @@ def describe_length_limits(topology: Topology, queues: list[Queue]) -> list[str]
             names_by_limit[f"{value:,} {_UNITS[key]}"].append(queue.name)
     return [
         f"A length limit of {limit} applies to {', '.join(names)}. If a queue is full, failed messages can be lost. "
-        "Set an alert on the queue depth."
+        "Add an alert rule for its depth."
         for limit, names in names_by_limit.items()
     ]

@@ -130,7 +130,7 @@ SETTINGS = Section(
             allowed=_is_global_admin,
             manual="guides/messages/automatic-scans.html",
             parts=(
-                Part("Automatic scans", "scans"),
+                Part("Following", "scans"),
                 Part("Message storage", "storage"),
                 Part("Decoding", "decoding"),
                 Part("Masking", "masking"),

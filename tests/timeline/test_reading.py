@@ -112,7 +112,7 @@ def test_alert_links_to_its_problem_page_only_if_it_exists(shop: Broker, client:
     fault = get_problem_identity_for_alert(alert)
     client.force_login(make_user("ada", Role.VIEWER))
     page = client.get("/timeline").text
-    assert ("Alert fired: Backlog" in page, fault.key in page) == (True, False)
+    assert ("Alert rule fired: Backlog" in page, fault.key in page) == (True, False)
     Occurrence.from_identity(
         fault, source="alert", severity="warning", title="Backlog", started_ms=at_ms, ended_ms=at_ms
     ).save()

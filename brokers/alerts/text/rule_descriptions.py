@@ -130,7 +130,7 @@ def describe_rule_settings(rule: Rule) -> str:
         f"labels {', '.join(f'{name}={value}' for name, value in rule.labels.items())}" if rule.labels else "",
         f"notifies {', '.join(notified)}" if notified else "notifies the fallback channels",
         f"escalates to {', '.join(rule.escalate_to)} after {delay}" if rule.escalate_to else "",
-        "" if rule.mute_recurring else "recurring alerts are not muted",
+        "" if rule.mute_recurring else "recurring problems are not silenced",
         f"note “{rule.note}”" if rule.note else "no note",
         "" if rule.enabled else "disabled",
     ]

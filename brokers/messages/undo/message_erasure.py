@@ -59,7 +59,7 @@ class _Attempts:
     def _add_story(self, matches: Sequence[Matches], digest: bytes) -> None:
         """Start with the search result's steps. Across a replay, a search can pair a message with its twin."""
         if not any(one.mask.any() for one in matches):
-            raise ReplayError("No scan has this message. Search for it again.")
+            raise ReplayError("Warren has no copy of this message. Search for it again.")
         stories = Stories(matches)
         for number in range(len(stories.failed_s)):
             steps = stories.get_steps(number)

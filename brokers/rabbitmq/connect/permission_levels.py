@@ -78,7 +78,7 @@ class Feature:
     needs: tuple[Requirement, ...]
 
 
-MONITOR = Feature("Metrics, alerts and topology", (Requirement.MONITORING,))
+MONITOR = Feature("Metrics, problems and topology", (Requirement.MONITORING,))
 POLICIES = Feature("Policies, shovels and federation", (Requirement.POLICYMAKER, Requirement.ROW))
 FEATURES = (
     MONITOR,

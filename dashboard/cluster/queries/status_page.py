@@ -57,7 +57,7 @@ def _build_headline(page: StatusPage, status: SystemStatus, summary: Sequence[re
     if polling.state == "critical" or (polling.state == "unknown" and not page.problems):
         return polling
     if status.heartbeat_blockers:
-        return Cell(text=" ".join(["Alerts may reach nobody.", *status.heartbeat_blockers]), state="critical")
+        return Cell(text=" ".join(["Notifications may reach nobody.", *status.heartbeat_blockers]), state="critical")
     if active := [row for row in page.problems if not row.is_resolving]:
         text = active[0].title if len(active) == 1 else f"{len(active):,} system problems are open"
         return Cell(text=f"{text}.", state=active[0].severity.value)

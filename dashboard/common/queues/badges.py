@@ -34,9 +34,9 @@ _BETWEEN_RUNS = Badge("queued", "Between runs", "Messages are waiting for the ne
 _UNUSED = Badge("idle", "No consumers", "The queue has no consumers and no backlog.")
 _UNCHECKED = Badge("unknown", "Not checked", "Problem detection is late or has failed.")
 _ALERTS = {
-    1: Badge("notice", "Alert firing", "An alert is firing for this queue."),
-    2: Badge("warning", "Alert firing", "A warning alert is firing for this queue.", "warning"),
-    3: Badge("critical", "Alert firing", "A critical alert is firing for this queue.", "critical"),
+    1: Badge("notice", "Rule firing", "An alert rule is firing for this queue."),
+    2: Badge("warning", "Rule firing", "A warning alert rule is firing for this queue.", "warning"),
+    3: Badge("critical", "Rule firing", "A critical alert rule is firing for this queue.", "critical"),
 }
 
 

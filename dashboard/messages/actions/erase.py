@@ -16,7 +16,9 @@ from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 
-_SCOPE = "Warren erases the removed messages from its scans too. Queues, the archive and backups are not affected."
+_SCOPE = (
+    "Warren erases the removed messages from its stored peeks too. Queues, the archive and backups are not affected."
+)
 _LISTED_JOBS = 5
 
 

@@ -22,7 +22,7 @@ from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
 _NOTES = (
-    "These are the copies of one message, from each of its attempts in this vhost. Its text in scans is erased too.",
+    "These are the copies of one message, from each of its attempts in this vhost. Its text in peeks is erased too.",
     "Queues and backups are not affected. Each replay’s message list keeps the message ID and routing key.",
 )
 
@@ -89,7 +89,8 @@ class MessageErasure:
 
 def _count_copies(copies: MessageCopies) -> Iterator[tuple[str, int]]:
     for place, queue, count in copies.archived.values_list("place", "queue").annotate(Count("pk")).order_by("queue"):
-        yield f"{Place(place).label} from {queue}", count
+        label = "Archived without proof of delivery" if place == Place.COPY else Place(place).label
+        yield f"{label} from {queue}", count
     for job, slots in sorted(copies.undo_copies.items(), key=lambda item: item[0].pk):
         yield f"Kept to undo job {job.pk}", len(slots)
     for job_id in copies.edits.values_list("job", flat=True):

@@ -110,7 +110,7 @@ def _select_messages(
     broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage] | None
 ) -> tuple[int, ...]:
     if is_collected(broker.pk, vhost, queue):
-        raise ActionRefusedError(f"Warren collects {queue}, and would take the messages again. Stop collecting first.")
+        raise ActionRefusedError(f"Warren would archive the messages again. Stop following {queue} first.")
     rows = get_archived_messages(broker, vhost, queue)
     if messages is not None:
         rows &= messages

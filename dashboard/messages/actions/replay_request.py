@@ -157,7 +157,7 @@ class ReplayRequest:
 
     def _find_error_in_counts_or_rate(self) -> str:
         if self.scanned is not None and not self.scanned.digests:
-            return "The scan has no such messages anymore. Rescan the queue."
+            return "The last peek has no such messages anymore. Peek again."
         if self.first is not None and self.first < 1:
             return "The number of messages must be at least 1."
         if self.rate is not None and not 0 < self.rate <= MOST_A_SECOND:
@@ -165,12 +165,12 @@ class ReplayRequest:
         if self.max_backlog is not None and self.max_backlog < 1:
             return "The backlog limit must be at least 1."
         if self.canary < 0 or (self.stop_after is not None and self.stop_after < 1):
-            return "The test batch size must be 0 or more, and the failure limit must be at least 1."
+            return "The number to pause after must be 0 or more, and the failure limit must be at least 1."
         return ""
 
     def _find_undo_error(self) -> str:
         if self.undo_of is not None and (self.away or self.scanned is not None):
-            return "Undo copies can only be replayed, put back or erased, and have no scan."
+            return "Originals kept for undo can only be replayed, put back or erased."
         return ""
 
     def _find_header_error(self) -> str:

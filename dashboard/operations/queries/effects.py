@@ -40,7 +40,7 @@ def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterat
     if kept := {name: count for (vhost, name), count in counts.items() if count and (vhost, name) in queues}:
         yield (
             f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it archived from "
-            f"{format_name_list(sorted(kept))}. Delete collected messages under Dead letters."
+            f"{format_name_list(sorted(kept))}. Delete archived messages under Dead letters."
         )
 
 

@@ -52,7 +52,7 @@ def iter_stall_faults(now_ms: int) -> Iterator[Fault]:
     exempt = {schedule.SELF_CHECK.label, schedule.HEARTBEAT.label}
     overdue = [task.name for task in tasks if task.is_overdue and task.name not in exempt]
     if not (has_polled_recently(now_ms) or is_explained or get_disk_space().is_low):
-        yield _build_fault("worker", "Polling", "No broker is being polled, so alerts can’t fire.")
+        yield _build_fault("worker", "Polling", "No broker is being polled, so Warren can’t detect problems.")
     elif TRACK.label in overdue:
         yield _build_fault("worker", TRACK.label, "Detected problems aren’t being recorded or sent.")
     elif overdue:

@@ -86,7 +86,7 @@ def iter_task_faults(now_ms: int) -> Iterator[Fault]:
         if not task.is_failing:
             continue
         place = f" on {format_names(task.failing_brokers)}" if task.failing_brokers else ""
-        effect = " Alerts may not be sent." if task.is_essential else ""
+        effect = " Notifications may not be sent." if task.is_essential else ""
         yield Fault(
             subject=task.name,
             name=task.name,

@@ -29,7 +29,7 @@ def add_threshold_lines(figure: ChartDefinition, alerts: Sequence[AlertReport]) 
     # A stacked line's height is the total, not its own value.
     metrics = ("ready", "total") if figure.key == WAITING.key else figure.metrics
     lines = {
-        limit: Threshold(limit, f"Alert {side} {format_value_or_threshold(alert.rule, limit)}", alert.severity)
+        limit: Threshold(limit, f"Alert rule {side} {format_value_or_threshold(alert.rule, limit)}", alert.severity)
         for alert in alerts
         if alert.rule.measure in metrics
         for side, limit in (("above", alert.rule.above), ("below", alert.rule.below))

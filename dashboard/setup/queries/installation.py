@@ -31,7 +31,7 @@ def check_heartbeat() -> list[Check]:
         return [Check(f"The last ping failed. {task.error}", buttons=(status,))]
     ping = HeartbeatPing.objects.first()
     if ping is None or clock.now_ms() - ping.sent_ms > _RECENT_PING_MS:
-        return [Check("No recent ping. Warren sends one every minute while alerts work.", buttons=(status,))]
+        return [Check("No recent ping. Warren sends one every minute while notifications work.", buttons=(status,))]
     return [Check(f"Last ping {formats.format_time_of_day(ping.sent_ms)}.", is_done=True)]
 
 

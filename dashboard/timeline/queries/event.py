@@ -21,7 +21,7 @@ class Category(TextChoices):
     CONSUMERS = "consumers", "Consumers"
     NODES = "nodes", "Nodes"
     ACCESS = "access", "Access"
-    ALERTS = "alerts", "Alerts"
+    ALERTS = "alerts", "Alert rules"
     TEMPORARY = "temporary", "Temporary queues"
     DOWNTIME = "downtime", "Warren downtime"
 

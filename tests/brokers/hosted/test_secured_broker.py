@@ -58,7 +58,10 @@ def check_oauth(secured: SecuredBroker) -> None:
     assert Management(replace(endpoint, oauth_client_id="client_secret_post")).whoami().name == "client_secret_post"
 
     monitoring = steps(replace(endpoint, oauth_scope="rabbitmq.tag:monitoring rabbitmq.read:*/warren.none"))
-    assert (monitoring["Permissions"].verdict, works(monitoring)) == (CheckStatus.OK, {"Metrics, alerts and topology"})
+    assert (monitoring["Permissions"].verdict, works(monitoring)) == (
+        CheckStatus.OK,
+        {"Metrics, problems and topology"},
+    )
     features = monitoring["Features"]
     assert "rabbitmq.tag:policymaker rabbitmq.configure:*/warren.* rabbitmq.write:*/*" in features.remedy
     assert not features.commands

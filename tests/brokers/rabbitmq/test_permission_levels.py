@@ -189,7 +189,7 @@ class Features:
 
 
 USES: dict[str, Callable[[Features], None]] = {
-    "Metrics, alerts and topology": Features.monitor,
+    "Metrics, problems and topology": Features.monitor,
     "Peek, archive and purge": Features.peek,
     "Publish": Features.publish,
     "Watch live": Features.watch_live,

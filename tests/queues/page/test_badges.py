@@ -36,12 +36,12 @@ FILLING = QueueVerdict(State.PROBLEM, (Badge("critical", "Full in 5 min", "", "c
         (State.OK, BadgeInputs(is_behind=True, growth=-286), ["Catching up"]),
         (State.OK, BadgeInputs(is_behind=True, growth=0), ["Lagging"]),
         (State.OK, BadgeInputs(is_behind=True, growth=-286, stuck=1), ["1 consumer stuck", "Catching up"]),
-        (State.OK, BadgeInputs(stuck=2, alert=3), ["Alert firing", "2 consumers stuck"]),
+        (State.OK, BadgeInputs(stuck=2, alert=3), ["Rule firing", "2 consumers stuck"]),
         (State.OK, BadgeInputs(is_behind=True, attendance=ConsumerPresence.UNATTENDED), ["Between runs"]),
         (State.OK, BadgeInputs(attendance=ConsumerPresence.POLLED), ["Polled"]),
         (State.HOLDING, BadgeInputs(attendance=ConsumerPresence.UNATTENDED), ["Has dead letters"]),
         (State.STOPPED, BadgeInputs(verdict=FILLING), ["Full in 5 min", "No consumers"]),
-        (State.DOWN, BadgeInputs(alert=3), ["Down", "Alert firing"]),
+        (State.DOWN, BadgeInputs(alert=3), ["Down", "Rule firing"]),
         (State.STALE, BadgeInputs(stuck=1), ["Stale"]),
     ],
 )
@@ -89,13 +89,13 @@ def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) 
     client.force_login(make_user("v", Role.VIEWER))
 
     page = read_html(client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud"))
-    assert "Alert firing" in page
+    assert "Rule firing" in page
     assert ">Too few consumers</a>" in page
     assert ("Caused by “Node stopped”" in page) == is_suppressed
     assert "Keeping up" not in page
 
     listed = read_html(client.get(f"/brokers/{broker.pk}/queues")).partition("<tbody")[2]
-    assert listed.index("name=loud") < listed.index("Alert firing") < listed.index("name=calm")
+    assert listed.index("name=loud") < listed.index("Rule firing") < listed.index("name=calm")
     assert "Keeping up" in listed.partition("name=calm")[2]
 
 

@@ -95,7 +95,7 @@ def _build_finding(index: PermissionIndex, finding: AccessFinding, urls: dict[st
         links.append(("Suggest permissions…", f"{urls['suggestion']}?{suggestion}"))
     if finding.code == REVOKED_ACCESS:
         links.append(("Close connections…", f"{urls['close']}?{urlencode({'user': user, 'vhost': vhost})}"))
-    links.append(("Accept risk…", f"{urls['accept']}?{urlencode(dict(zip(KEY, identity, strict=True)))}"))
+    links.append(("Silence…", f"{urls['accept']}?{urlencode(dict(zip(KEY, identity, strict=True)))}"))
     return Finding(
         code=build_problem_code_for_permission_issue(identity),
         kind="user" if user else "broker",
