@@ -307,3 +307,13 @@ def test_problem_is_not_resolved_without_data_but_is_closed_with_its_broker(clus
     cluster.broker.delete()
     message = Channel.objects.get().notifications.get(kind="resolved").message
     assert message["lines"][0] == "pay.a on shop: the broker is no longer monitored"
+
+
+def test_problem_without_current_data_is_not_called_silenced(cluster, clock, admin):
+    cluster.faults["pay.a"] = "stopped"
+    cluster.run(300)
+    url = get_url(cluster)
+    clock.advance(3600)
+    text = Page.open(admin, url).text
+    assert "No current data" in text
+    assert "Silenced by" not in text

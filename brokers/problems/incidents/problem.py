@@ -29,7 +29,7 @@ class ProblemStatus(models.TextChoices):
     # A rule's condition holds, but not yet for long enough to fire.
     PENDING = "pending", "Not firing yet"
     # The channels of the problem's alerts got their cause instead, or the broker has no current data.
-    SUPPRESSED = "suppressed", "Silenced"
+    SUPPRESSED = "suppressed", "Silenced by its cause"
     SILENCED = "silenced", "Silenced"
     EXPECTED = "expected", "Silenced"
     RESOLVED = "resolved", "Resolved"
@@ -130,6 +130,11 @@ class Problem:
         if finding is None or RANKS[finding.severity] > RANKS[Severity.WARNING] or self.is_recommendation:
             return None
         return None if self.is_unchecked or finding.code == Code.ADDED_TWICE else finding
+
+    @property
+    def lacks_data(self) -> bool:
+        """Whether the problem was open when Warren last had data from its broker."""
+        return self.finding is None and self.alert is None and self.status is ProblemStatus.SUPPRESSED
 
     @property
     def may_lose_messages(self) -> bool:

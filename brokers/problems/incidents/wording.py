@@ -37,7 +37,7 @@ def describe_problem(facts: BrokerFacts, problem: Problem, occurrence: Occurrenc
     alert = problem.alert
     if problem.is_unchecked and alert is None:
         return problem.title, "A check is failing or late, so Warren can’t confirm whether this problem is resolved."
-    if problem.finding is None and alert is None and problem.status is ProblemStatus.SUPPRESSED:
+    if problem.lacks_data:
         return problem.title, "Warren has no current data from the broker, so this problem may still be open."
     if alert and problem.finding is None:
         return get_missing_title(alert.rule, alert.missing) or problem.title, _describe_alert(facts, problem, alert)
