@@ -30,7 +30,6 @@ _LOSS_CODES = frozenset(
     {
         Code.LOSING_MESSAGES,
         Code.EXPIRING,
-        Code.FAILING,
         "unroutable",
         faults.REJECTS_LOST,
         faults.DELIVERY_LIMIT_LOSS,
@@ -39,7 +38,7 @@ _LOSS_CODES = frozenset(
         faults.DATA_LOST,
     }
 )
-_LOSS_METRICS = frozenset({"drop_rate", "return_rate", "unroutable_rate", "failure_ratio"})
+_LOSS_METRICS = frozenset({"drop_rate", "return_rate", "unroutable_rate"})
 
 
 class Cause(NamedTuple):
@@ -103,12 +102,17 @@ def iter_possible_causes(
 
 
 def is_message_loss(fault: ProblemIdentity, rule: Rule | None) -> bool:
-    """Return whether messages may be lost. No cause suppresses such a notification."""
     return (
         fault.code in _LOSS_CODES
         or fault.code.endswith(faults.UNATTRIBUTED_SUFFIX)
         or (rule is not None and rule.measure in _LOSS_METRICS)
     )
+
+
+def can_be_suppressed(fault: ProblemIdentity, rule: Rule | None) -> bool:
+    """No cause replaces a notification about lost or failing messages."""
+    is_failure = fault.code == Code.FAILING or (rule is not None and rule.measure == "failure_ratio")
+    return not (is_failure or is_message_loss(fault, rule))
 
 
 def find_suppressed_alerts(broker_ids: Iterable[int]) -> dict[int, str]:

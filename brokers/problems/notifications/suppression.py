@@ -6,7 +6,7 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
-from brokers.alerts.causes import QUEUE_SLACK_MS, SLACK_MS, Cause, is_message_loss
+from brokers.alerts.causes import QUEUE_SLACK_MS, SLACK_MS, Cause, can_be_suppressed
 from brokers.alerts.models import Hold, Recipient
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.core.severity import RANKS
@@ -49,7 +49,7 @@ class Suppression:
             )
             if self._is_received(other) and not is_too_early:
                 return Hold.DUPLICATE, other
-        if evidence.is_loss or is_message_loss(evidence.problem.fault, evidence.rule):
+        if evidence.is_loss or not can_be_suppressed(evidence.problem.fault, evidence.rule):
             return "", None
         hold = ""
         for other in self._iter_matches(entry.row, self._dependencies.iter_causes(evidence.problem, evidence.rule)):

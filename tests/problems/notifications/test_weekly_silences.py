@@ -5,11 +5,13 @@ import datetime as dt
 import pytest
 
 from brokers.alerts.address_guard import parse_networks
+from brokers.alerts.causes import is_message_loss
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Silence
-from brokers.alerts.silences import get_active_silences
+from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.alerts.tasks import tidy
 from brokers.alerts.weekly_hours import WEEKDAYS
+from brokers.findings.faults import ProblemIdentity
 from brokers.problems.notifications.compose import create_due_notifications
 from dashboard.accounts.rights import Role
 from tests.alerts.receivers import http_receiver
@@ -78,6 +80,14 @@ def test_loss_is_hidden_only_by_a_weekly_silence_of_that_problem(site):
     [loss] = site.problems.active
     assert site.api.status(f"/brokers/{site.broker.pk}/problems/{loss.fault.key}/silence", "POST", SILENCE) == 201
     assert not site.problems.active
+
+
+@pytest.mark.parametrize(("code", "is_silenced"), [("failing", True), ("rejects_lost", False)])
+def test_broad_weekly_silence_covers_failures_that_lose_nothing(site, code, is_silenced):
+    site.api.call("POST", "/alerts/silences", SILENCE)
+    fault = ProblemIdentity(site.broker.pk, "queue", "/", "import", code)
+    silences = BrokerSilences(Silence.objects.all(), site.broker.name)
+    assert bool(silences.find_silences_for_problem(fault, is_loss=is_message_loss(fault, None))) == is_silenced
 
 
 def test_old_clients_see_one_period_and_can_end_the_silence(site):
