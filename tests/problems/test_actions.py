@@ -137,7 +137,9 @@ def test_acknowledging_a_problem_leaves_suppressed_alerts_unacknowledged(mara: C
         "Slow on mail": "suppressed",
     }
     assert Alert.objects.filter(rule=slow, acknowledged_ms=None).count() == 2
-    assert "Caused by “Node down”" in Page.open(mara, "/problems", status="suppressed").text
+    text = Page.open(mara, "/problems", status="suppressed").text
+    assert "Caused by “Node down”" in text
+    assert "if it outlasts its cause" in text
 
 
 def test_acknowledging_a_suppressed_alert_stops_its_escalation(mara: Client) -> None:

@@ -22,6 +22,8 @@ from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.system_problems import SystemProblemRow
 from dashboard.problems.system.notifications import choose_system_channels, list_working_channels
 
+_AFTER_CAUSE = "if it outlasts its cause"
+
 
 def add_recipients(
     rights: Rights, rows: Sequence[ProblemRow], groups: Iterable[Sequence[Problem]], now_ms: int
@@ -30,7 +32,10 @@ def add_recipients(
     if not rows:
         return ()
     reader = _ProblemRecipients(rights, now_ms)
-    return tuple(replace(row, recipients=reader.describe(group)) for row, group in zip(rows, groups, strict=True))
+    return tuple(
+        replace(row, recipients=reader.describe(group, is_muted=bool(row.muted)))
+        for row, group in zip(rows, groups, strict=True)
+    )
 
 
 def add_system_recipients(
@@ -55,8 +60,10 @@ class _ProblemRecipients(RecipientReader):
         self._get_notified_teams = cache(_load_notified_teams)
         self._get_rule_access = cache(partial(RuleAccess.from_rights, rights))
 
-    def describe(self, problems: Sequence[Problem]) -> Recipients | None:
+    def describe(self, problems: Sequence[Problem], *, is_muted: bool) -> Recipients | None:
         found, condition = self._select_evidence(problems)
+        if is_muted and not condition and all(one.alert for one in found):
+            condition = "if it lasts"
         if not found:
             return None
         routes: list[NotificationRoute] = []
@@ -72,14 +79,17 @@ class _ProblemRecipients(RecipientReader):
         recipients = self.describe_routes(routes, format_quantity(count, "problem") if count else "")
         if missed and (rule := missed[0].rule) and self._get_rule_access().may_edit(rule):
             recipients = replace(recipients, fix_url=reverse("pages:alert_rule", args=[rule.pk]))
-        return replace(recipients, condition=condition)
+        escalates = condition in {"", _AFTER_CAUSE} and not all(map(_is_acknowledged, found))
+        return replace(recipients, condition=condition, escalation=recipients.escalation if escalates else ())
 
     def _select_evidence(self, problems: Sequence[Problem]) -> tuple[list[Evidence], str]:
         """Return the evidence that notifies now, or else the evidence that will, and when."""
         found = (one for problem in problems for one in iter_evidence(problem, self._now_ms))
         firing = [one for one in found if not (one.alert and one.alert.is_pending)]
         if audible := [one for one in firing if not one.is_silenced_by(self._get_silences(one.problem.broker.name))]:
-            return audible, "after polling resumes" if audible[0].problem.broker.paused else ""
+            if audible[0].problem.broker.paused:
+                return audible, "after polling resumes"
+            return audible, _AFTER_CAUSE if all(one.alert and one.alert.cause for one in audible) else ""
         if firing:
             return firing, "after the silence"
         waiting = [Evidence.from_alert(problem, alert) for problem in problems for alert in problem.alerts]
@@ -89,6 +99,12 @@ class _ProblemRecipients(RecipientReader):
         """This is lazy, because only a problem without an owner needs the query."""
         if self.owners.teams:
             yield from self._get_notified_teams(evidence.problem.fault.broker_id).get(evidence.id, ())
+
+
+def _is_acknowledged(evidence: Evidence) -> bool:
+    if evidence.alert:
+        return evidence.alert.acknowledged_ms is not None
+    return evidence.problem.status is ProblemStatus.ACKNOWLEDGED
 
 
 def _load_notified_teams(broker_id: int) -> dict[int | str, list[int]]:

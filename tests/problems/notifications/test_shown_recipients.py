@@ -154,9 +154,27 @@ def test_pages_name_the_channels_that_receive(db, clock, settings, seed):
         # A channel that got a queue's problem from a rule doesn't get it again from detection.
         assert received["No consumers"] <= built_in <= received["No consumers"].union(*promised.values())
         assert all(channels <= received[queue] for queue, channels in after_silences.items())
+        # An acknowledgment ends the escalation.
+        acknowledged = random.sample(site.problems.active, random.randint(0, 2))
+        for problem in acknowledged:
+            site.client.post(f"/brokers/{site.broker.pk}/problems/{problem.fault.key}/acknowledge")
         with_escalation = site.read_problems("first", "escalation")
 
         clock.advance(3600)
         received = site.deliver(3)
         assert_equal(with_escalation, received)
-        assert_equal(promised_with_escalation, received)
+        if not acknowledged:
+            assert_equal(promised_with_escalation, received)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_built_in_rule_names_the_channels_that_receive(db, clock, settings, seed):
+    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
+    with http_receiver() as receiver:
+        site = Site(clock, receiver)
+        generate_routing(Random(seed), receiver)
+        Rule.objects.all().delete()
+        site.deliver(1)
+        shown = site.read_built_in_rule()
+        site.faults = dict.fromkeys(QUEUES, "stopped")
+        assert site.deliver(5)["No consumers"] == shown
