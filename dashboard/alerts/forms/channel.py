@@ -43,7 +43,8 @@ class ChannelForm(Form):
     )
     fallback = fields.Checkbox(
         "Use as a fallback channel",
-        "Gets every problem that has no team or rule channel, and Warren’s own problems.",
+        "Gets the problems that have no team or rule channel, and Warren’s own. If no fallback channel works, Warren’s "
+        "critical problems go to the teams’ channels.",
     )
     enabled = fields.Checkbox("Enabled")
 

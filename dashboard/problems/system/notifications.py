@@ -13,6 +13,7 @@ from brokers.core.severity import Severity
 from brokers.findings.models import SystemProblem
 from brokers.problems.notifications.due_check import get_reminder_cutoff_ms
 from brokers.problems.notifications.outbox import enqueue_notification
+from brokers.teams.models import Team
 from brokers.teams.routing import list_general_channels
 from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels
 from dashboard.problems.system.disk import is_left_to_brokers
@@ -79,10 +80,16 @@ def was_reported_before_upgrade(problem: SystemProblem, now_ms: int) -> bool:
 def choose_system_channels(
     kind: str, severity: str, general: list[Channel], working: list[Channel]
 ) -> Sequence[Channel]:
-    # These problems can cost a critical alert, so any channel is better than none.
+    # These problems can cost a critical alert, so a team's channel is better than none.
     if severity == Severity.CRITICAL or kind == SystemProblem.Kind.CHANNEL:
-        return general or working
+        return general or _skip_rule_channels(working)
     return [channel for channel in general if channel.least != Severity.CRITICAL]
+
+
+def _skip_rule_channels(channels: list[Channel]) -> list[Channel]:
+    """A channel that was added on a page only for alert rules gets nothing else."""
+    of_teams = {name for team in Team.objects.all() for name in (*team.notify, *team.escalate_to)}
+    return [one for one in channels if not one.explicit_routing or one.fallback or one.name in of_teams]
 
 
 def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | None, now_ms: int) -> bool:

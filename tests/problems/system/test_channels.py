@@ -58,9 +58,12 @@ def test_fallback_gets_the_failure_and_its_resolution(warren: Installation) -> N
 def test_team_channel_is_the_last_resort_and_gets_no_details(warren: Installation) -> None:
     warren.add_channel("pager", fallback=True).answer = status(410)
     team = warren.add_channel("team")
+    threshold = warren.add_channel("threshold")
+    Channel.objects.update(explicit_routing=True)
     Team(name="Billing", notify=["team"]).save()
     fire_alert(warren)
     assert warren.run(2, minutes=3)
+    assert list_payloads(threshold) == []
     [payload] = list_payloads(team)
     assert "shop" not in json.dumps(payload)
 
