@@ -23,7 +23,7 @@ class UndoOffer(Enum):
 
     @property
     def page_text(self) -> str:
-        return _PAGE_TEXTS.get(self, self.value)
+        return PAGE_TEXTS.get(self.value, self.value)
 
     @property
     def keeps_copies(self) -> bool:
@@ -38,12 +38,12 @@ class UndoOffer(Enum):
         return self.lacks_space or self is UndoOffer.DISABLED
 
 
-_PAGE_TEXTS: Final = {
-    UndoOffer.AVAILABLE: f"Originals are kept for {KEPT_DAYS} days.",
-    UndoOffer.LOW_SPACE: (
+PAGE_TEXTS: Final = {
+    UndoOffer.AVAILABLE.value: f"Originals are kept for {KEPT_DAYS} days.",
+    UndoOffer.LOW_SPACE.value: (
         "The originals may not all fit in the archive. If space runs out, the job pauses until you decide."
     ),
-    UndoOffer.FULL: "You cannot undo this. There is no space to keep the originals.",
+    UndoOffer.FULL.value: "You cannot undo this. There is no space to keep the originals.",
 }
 
 

@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
+from brokers.messages.undo.availability import PAGE_TEXTS
 from dashboard.accounts.audit import get_request_actor
 from dashboard.common.confirmations.arrivals import is_receiving_messages
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
@@ -38,6 +39,10 @@ class ConfirmationPrompt:
     token: str
     reason: str = ""
     offers_new: bool = False
+
+    @property
+    def undo_text(self) -> str:
+        return PAGE_TEXTS.get(self.preview.undo, self.preview.undo)
 
 
 def parse_posted_confirmation(request: HttpRequest) -> Consent:

@@ -16,9 +16,7 @@ from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 
-_SCOPE = (
-    "Warren erases the removed messages from its stored peeks too. Queues, the archive and backups are not affected."
-)
+_SCOPE = "Warren erases the removed messages from its peeks too. Queues, the archive and backups are not affected."
 _LISTED_JOBS = 5
 
 
