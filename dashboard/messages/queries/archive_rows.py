@@ -54,6 +54,10 @@ class ArchiveRow:
         return self.counts_by_reason.total()
 
     @property
+    def readable_count(self) -> int:
+        return self.count - self.counts_by_reason[_DAMAGED]
+
+    @property
     def reasons(self) -> list[tuple[str, int]]:
         return self.counts_by_reason.most_common()
 
@@ -109,7 +113,7 @@ class ArchiveListing:
                 row.add_expiry(since_ms + retention_days * clock.DAY_MS if retention_days else None)
             if self._may(Permission.PEEK, row):
                 row.url = get_archive_url(*queue)
-            if self._may(Permission.REPLAY, row):
+            if reason != _DAMAGED and self._may(Permission.REPLAY, row):
                 query = {"vhost": vhost, "name": name, "archived": 1}
                 row.replay_url = reverse("pages:replay_selection", args=[broker_id], query=query)
         return list(rows.values())

@@ -67,8 +67,8 @@ def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResp
     context = {
         "broker": broker,
         "page": Paginator([*listing.waiting, *listing.copies], _PAGE_SIZE).get_page(request.GET.get("page")),
-        "waiting_count": sum(row.count for row in listing.waiting),
-        "queue_count": len(listing.waiting),
+        "waiting_count": sum(row.readable_count for row in listing.waiting),
+        "queue_count": sum(row.readable_count > 0 for row in listing.waiting),
     }
     return render(request, "messages/archive.html", context)
 

@@ -112,6 +112,8 @@ def test_row_shows_each_reason_and_the_first_expiry() -> None:
     ArchiveSegment.objects.update(is_damaged=True)
     reasons, days, _ = read_row()
     assert (list(reasons.values()), days) == ([3], None)
+    (damaged,) = ArchiveListing(rights, None, "").waiting
+    assert (damaged.readable_count, damaged.replay_url) == (0, "")
 
 
 def test_edit_is_listed_until_it_is_sent() -> None:
