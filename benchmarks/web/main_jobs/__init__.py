@@ -82,8 +82,8 @@ def set_threshold(user: Visitor, site: Site) -> None:
     page.goto(f"{site.server.url}/brokers/1/queue?vhost={VHOST}&name={QUEUE}.dlq")
     user.click(user.find("Create alert|Alert rule"))
     page.locator("[name=threshold]").fill("5")
-    user.click(page.get_by_role("radio", name="Webhook"))
-    page.locator("[name=channel-url]").fill(site.receiver.url)
+    user.click(page.get_by_role("radio", name="Webhook", exact=True))
+    page.locator("[name=channel-s-url]").fill(site.receiver.url)
     user.leave_by(user.find(r"Save\s*$"))
     page.locator("dialog[open]").wait_for(state="detached")
 
