@@ -6,7 +6,7 @@ import re
 from urllib.parse import urlencode
 
 import pytest
-from playwright.sync_api import expect
+from playwright.sync_api import Error, expect
 
 from tests.shell.test_in_place_browser import load, open_section, stayed
 from tests.support.messages.dead_letters import Shop
@@ -157,9 +157,12 @@ def test_form_that_the_browser_submits_shows_its_result_after_back(tab, shop_das
     tab.locator("#delete").get_by_role("button", name="Delete").click(no_wait_after=True)
     wait_for_request(tab, held).fetch(max_redirects=0)
     tab.context.clear_cookies(name="messages")
-    tab.go_back()
+    # Playwright reports the canceled submission as a failure of Back.
+    with pytest.raises(Error, match="ERR_ABORTED"):
+        tab.go_back()
 
     expect(tab.locator(".toasts")).to_contain_text(vhost)
+    expect(tab).to_have_url(f"{shop_dashboard.url}/settings/notifications")
 
 
 def test_rejected_form_can_be_corrected_after_leaving(tab, shop_dashboard, vhost, complaints):
