@@ -26,6 +26,7 @@ FAULTY = {f"app.{fault}.{state}" for fault in ("stopped", "failing", "losing") f
 FAULT_S = 130
 # Longer than it takes to detect and notify about a problem anew, or to resolve one.
 WATCH_S = 360
+DETECTION_S = 270
 RULE = {"name": "Lag", "vhost": "shop", "measure": "time_lag", "above": 60, "notify": ["on-call"]}
 
 
@@ -71,8 +72,9 @@ def test_upgrade_repeats_and_resolves_nothing(release, tmp_path):
         def has_reported_everything():
             sent = [request.json for request in receiver.requests]
             notified = {(one["rule"] == RULE["name"], subject["name"]) for one in sent for subject in one["objects"]}
-            alerts = {(True, f"app.stopped.{state}") for state in STATES}
-            return notified >= {*alerts, *((False, name) for name in (*FAULTY, "app"))}
+            # A release holds "No consumers" back if it has just sent the rule's alert about the same queue.
+            expected = {(name.startswith("app.stopped"), name) for name in (*FAULTY, "app")}
+            return notified >= expected and time.time() > environment.started_s + FAULT_S + DETECTION_S
 
         wait_until(has_reported_everything, 600, "the release reports every fault")
         for problem in list_problems():
