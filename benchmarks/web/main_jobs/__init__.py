@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from playwright.sync_api import Browser, sync_playwright
+from playwright.sync_api import Browser, expect, sync_playwright
 
 from benchmarks.support.baseline import add_against_argument, list_checkouts
 from benchmarks.support.results import Result
@@ -82,6 +82,7 @@ def set_threshold(user: Visitor, site: Site) -> None:
     page.goto(f"{site.server.url}/brokers/1/queue?vhost={VHOST}&name={QUEUE}.dlq")
     user.click(user.find("Create alert|Alert rule"))
     page.locator("[name=threshold]").fill("5")
+    page.get_by_label("For at least").fill("0")
     user.click(page.get_by_role("radio", name="Webhook", exact=True))
     page.locator("[name=channel-s-url]").fill(site.receiver.url)
     user.leave_by(user.find(r"Save\s*$"))
@@ -92,7 +93,11 @@ def edit_permission(user: Visitor, site: Site) -> None:
     page = user.page
     user.click(page.get_by_role("navigation").get_by_role("link", name="Access", exact=True))
     user.leave_by(page.get_by_role("row").filter(has_text=USER).locator("a.perm"))
-    user.leave_by(user.screen.locator(f"a[href*='/edit'][href*={VHOST}]").filter(has_text="Edit", visible=True))
+    page.get_by_role("heading", name=USER, level=1).wait_for()
+    user.leave_by(user.find("Set permissions"))
+    page.locator("dialog[open] input[name=vhost]").fill(VHOST)
+    page.keyboard.press("Tab")
+    expect(page.get_by_label("Read", exact=True)).to_have_value(".*")
     page.get_by_label("Read", exact=True).fill("^emails$")
     user.leave_by(user.find("Preview"))
     user.leave_by(page.get_by_role("button", name="Apply 1 change"))
