@@ -1,7 +1,7 @@
 """The clicks, words and terms of the four main jobs, on a new installation and the production profile.
 
-Words are those of every page or dialog on the way, without the menus and collapsed sections. Each job is checked at
-its far end: the webhook, the consumer or RabbitMQ. The incident takes about five minutes to notify.
+Words are those of every page or dialog on the way, without the menus, chart axes and collapsed sections. Each job is
+checked at its far end: the webhook, the consumer or RabbitMQ. Each version takes about 8 minutes.
 """
 
 from __future__ import annotations
@@ -95,8 +95,6 @@ def edit_permission(user: Visitor, site: Site) -> None:
     user.leave_by(page.get_by_role("row").filter(has_text=USER).locator("a.perm"))
     page.get_by_role("heading", name=USER, level=1).wait_for()
     user.leave_by(user.find("Set permissions"))
-    page.locator("dialog[open] input[name=vhost]").fill(VHOST)
-    page.keyboard.press("Tab")
     expect(page.get_by_label("Read", exact=True)).to_have_value(".*")
     page.get_by_label("Read", exact=True).fill("^emails$")
     user.leave_by(user.find("Preview"))
@@ -110,12 +108,15 @@ def replay(user: Visitor, site: Site) -> None:
     page = user.page
     page.goto(_cause_incident(site))
     user.clicks += 1
-    while EXCEPTION not in user.read():
-        user.click(user.find("Find the cause|Open dead letters|Scan [0-9]"))
-        page.locator("#main").get_by_text(re.compile(rf"{EXCEPTION}|Scan\s+[0-9]")).first.wait_for()
+    if user.find("Find the cause").count():
+        user.leave_by(user.find("Find the cause"))
+    elif not user.screen.get_by_text(EXCEPTION).count():
+        user.leave_by(user.find("Open dead letters"))
+        user.leave_by(user.find(r"Scan\s+[0-9]"))
+    user.screen.get_by_text(EXCEPTION).first.wait_for()
     site.shop.is_broken = False
-    user.click(user.find("Replay [0-9]"))
-    confirm = page.locator("dialog[open]").get_by_role("button", name=re.compile("Replay [0-9]"))
+    user.leave_by(user.find(r"Replay\s+[0-9]"))
+    confirm = page.locator("dialog[open]").get_by_role("button", name=re.compile(r"Replay\s+[0-9]"))
     count = int(re.search("[0-9]+", confirm.inner_text())[0])
     user.leave_by(confirm)
     wait_until(lambda: len(site.shop.failed & set(site.shop.charged)) == count, 60, f"{count} charged orders")

@@ -17,11 +17,11 @@ _ABSORBED_TERMS = (
 )
 _TERMS = sorted(f"{_KEPT_TERMS}, team, {_ABSORBED_TERMS}".split(", "), key=len, reverse=True)
 _TERM = re.compile(rf"\b(?:re|un)?({'|'.join(_TERMS)})", re.IGNORECASE)
-# Numbers and symbols aren't words.
-_WORD = re.compile(r"\S*[^\W\d_]\S*")
+# Numbers and symbols aren't words, and neither are values such as 1.5/s.
+_WORD = re.compile(r"(?<!\S)(?!\d)\S*[^\W\d_]\S*")
 # Innertext leaves out what is hidden or collapsed, but includes labels for screen readers and all options of a list.
 _READ_TEXT = """(root) => {
-    const extras = [...root.querySelectorAll(".vh, option:not(:checked)")];
+    const extras = [...root.querySelectorAll(".vh, .xtick, .ytick, .y2tick, option:not(:checked)")];
     for (const one of extras) one.style.display = "none";
     const hidden = extras.filter((one) => one.matches("option")).map((one) => [one, one.textContent]);
     for (const [one] of hidden) one.textContent = "";
