@@ -17,6 +17,7 @@ from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex
 # These exchanges exist in every vhost but are omitted from definitions.
 BUILT_IN: Final = (DEFAULT_EXCHANGE, "amq.direct", "amq.fanout", "amq.headers", "amq.match", "amq.topic")
 _NAMED: Final = 20
+_BUILT_IN_LABELS: Final = frozenset(f"exchange {name}" for name in BUILT_IN)
 # The time limit for matching expressions against names.
 _PATIENCE_S: Final = 8.0
 
@@ -32,6 +33,14 @@ class AffectedObjects(msgspec.Struct, frozen=True, omit_defaults=True):
     permission: str
     count: int
     names: tuple[str, ...] = ()
+
+    @property
+    def summary(self) -> str:
+        named = [name for name in self.names if name not in _BUILT_IN_LABELS]
+        if self.count > len(self.names):
+            return ", ".join([*named, "…"])
+        built_in = self.count - len(named)
+        return ", ".join([*named, f"{built_in} built-in exchanges"] if built_in > 1 else self.names)
 
 
 class AccessEffect(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -108,7 +117,8 @@ def _get_permission_regex(row: Value | None, permission: str) -> str:
 
 
 def _summarize_affected_objects(permission: str, names: Sequence[str]) -> list[AffectedObjects]:
-    return [AffectedObjects(permission, len(names), tuple(names[:_NAMED]))] if names else []
+    first = sorted(names, key=_BUILT_IN_LABELS.__contains__)[:_NAMED]
+    return [AffectedObjects(permission, len(names), tuple(first))] if names else []
 
 
 def find_access_losses(all_effects: Iterable[AccessEffect]) -> Mapping[tuple[str, str], AccessEffect]:
