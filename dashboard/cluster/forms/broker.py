@@ -115,14 +115,13 @@ class BrokerForm(Form):
     )
     acting_username = Name(
         "Management user",
-        "Warren uses this RabbitMQ user to access messages and make changes. Leave blank to use the monitoring user.",
+        "Leave blank to use the monitoring user.",
         attrs={"maxlength": 255},
     )
     acting_password = Secret("Management user’s password")
     amqp_urls = _UrlsField(
         "AMQP URLs",
-        "One per line. Leave blank to detect the URLs automatically. If Docker or a proxy changes the AMQP "
-        "port, enter the URLs here.",
+        "One per line. Needed only if Docker or a proxy changes the AMQP port.",
         example="amqps://rabbit-1.example:5671",
         rows=2,
     )
