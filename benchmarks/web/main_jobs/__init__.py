@@ -1,7 +1,8 @@
 """The clicks, words and terms of the four main jobs, on a new installation and the production profile.
 
-Words are those of every page or dialog on the way, without the menus, chart axes and collapsed sections. Each job is
-checked at its far end: the webhook, the consumer or RabbitMQ. Each version takes about 8 minutes.
+Words are those of every page or dialog on the way, without the menus, chart axes and collapsed sections. If a page
+updates, only its new lines are added. Each job is checked at its far end: the webhook, the consumer or RabbitMQ. Each
+version takes about 8 minutes.
 """
 
 from __future__ import annotations
@@ -92,9 +93,10 @@ def set_threshold(user: Visitor, site: Site) -> None:
 def edit_permission(user: Visitor, site: Site) -> None:
     page = user.page
     user.click(page.get_by_role("navigation").get_by_role("link", name="Access", exact=True))
-    user.leave_by(page.get_by_role("row").filter(has_text=USER).locator("a.perm"))
-    page.get_by_role("heading", name=USER, level=1).wait_for()
     user.leave_by(user.find("Set permissions"))
+    for name, value in {"user": USER, "vhost": VHOST}.items():
+        page.locator(f"dialog[open] input[name={name}]").fill(value)
+    page.keyboard.press("Tab")
     expect(page.get_by_label("Read", exact=True)).to_have_value(".*")
     page.get_by_label("Read", exact=True).fill("^emails$")
     user.leave_by(user.find("Preview"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -42,10 +43,12 @@ class Visitor:
     screenshots: Path | None = None
     clicks: int = 0
     screens: list[str] = field(default_factory=list)
+    # The lines that each page or dialog has shown.
+    lines: defaultdict[tuple[str, bool], Counter[str]] = field(default_factory=lambda: defaultdict(Counter))
 
     @property
     def words(self) -> int:
-        return sum(len(_WORD.findall(text)) for text in self.screens)
+        return sum(len(_WORD.findall(line)) for shown in self.lines.values() for line in shown.elements())
 
     @property
     def terms(self) -> set[str]:
@@ -66,6 +69,8 @@ class Visitor:
         self.page.wait_for_timeout(_SETTLE_MS)
         self.page.locator(".htmx-request, html[data-navigating]").first.wait_for(state="detached")
         self.screens.append(self.screen.evaluate(_READ_TEXT))
+        place = self.page.url, bool(self.page.locator("dialog[open]").count())
+        self.lines[place] |= Counter(self.screens[-1].splitlines())
         if self.screenshots:
             path = self.screenshots / f"{self.name} {len(self.screens)}"
             self.page.screenshot(path=f"{path}.png", full_page=True)
