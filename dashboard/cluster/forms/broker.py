@@ -78,7 +78,7 @@ class BrokerForm(Form):
         "Labels the broker, and guards against accidental load tests.",
     )
     follow_dead_letters = Checkbox("Follow dead-letter queues", FOLLOW_TERMS)
-    taps_disabled = Checkbox("Disable live taps", "Nobody can watch this broker's messages live. Running taps stop.")
+    taps_disabled = Checkbox("Disable live taps", "Nobody can watch messages live.")
     management_url = _ManagementUrlField(
         "Management URL",
         "Any node, or a load balancer.",
@@ -192,7 +192,7 @@ class BrokerForm(Form):
         super().__init__(data, initial=_build_initial_values(stored or BLANK))
         self.stored, self.broker_id = stored, broker_id
         if stored is None:
-            self.fields["name"].help_text = "Leave blank to use the host and port."
+            self.fields["name"].help_text = "Optional."
             self.initial["follow_dead_letters"] = True
         for name in SECRETS:
             if stored and getattr(stored, name):
