@@ -252,16 +252,26 @@ def test_successful_replay_of_the_last_message_resolves(scene, from_archive):
     assert scene.group.state == "open"
 
 
-def test_messages_that_a_replay_left_behind_reopen_the_group_until_they_are_purged(scene):
+def replay_before_five_unseen_failures(scene):
     scene.scan(NEW, NEW)
     scene.fail(*[NEW] * 5)
     time.sleep(1.1)
     with Application(scene.shop):
         wait_for_headline(scene.replay(first=2), "2 sent, none failed")
     assert scene.group.state == "resolved"
+
+
+def test_messages_that_a_replay_left_behind_are_no_new_failure(scene):
+    replay_before_five_unseen_failures(scene)
     scene.scan()
+    assert (scene.group.state, scene.notify()) == ("open", [])
+
+
+def test_failure_after_a_replay_reopens_the_group_until_it_is_purged(scene):
+    replay_before_five_unseen_failures(scene)
+    scene.scan(NEW)
     assert scene.group.state == "reopened"
-    assert "5 messages failed" in scene.notify()[0]["text"]
+    assert "6 messages failed" in scene.notify()[0]["text"]
     scene.shop.take("dead")
     scene.scan()
     assert scene.group.state == "open"

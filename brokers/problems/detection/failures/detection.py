@@ -12,6 +12,7 @@ from typing import Any
 from django.db import transaction
 from django.db.models import QuerySet
 
+from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.jobs.models import Job
 from brokers.messages.models import (
@@ -26,6 +27,7 @@ from brokers.messages.models import (
 )
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.state import load_state
 from brokers.messages.scans.signals import Arrival
 
 # After this time, the groups of an expired scan are deleted, and would look new.
@@ -62,6 +64,12 @@ class _Comparison:
         if resolved_ms <= self.before.scanned_ms or scanned.last_failure_s is None or scanned.came_back:
             return True
         return scanned.last_failure_s >= resolved_ms // 1000
+
+    def has_only_leftovers(self, scanned: ScanGroup, replay: Job) -> bool:
+        """Return whether the queue has just the messages that were there when a replay started, and that it left."""
+        left = (load_state(replay.progress).ready_at_start or 0) - replay.counts.get("sent", 0)
+        has_failed = scanned.came_back or self._is_after(scanned.last_failure_s, replay.created_ms)
+        return self.scan.count == left and not self.scan.limit_reason and not has_failed
 
     def estimate_start_ms(self, scanned: ScanGroup) -> int:
         """Return when the new failures began, or a time soon after."""
@@ -129,10 +137,14 @@ def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:
         group.change_state(GroupState.NEW, comparison.estimate_start_ms(scanned))
     elif group.state == GroupState.RESOLVED:
         events = group.events.filter(kind__in=_STATE_EVENTS).order_by("at_ms", "pk")
-        replayed_ms = events.values_list("job__ended_ms", flat=True).last() or 0
+        last = events.select_related("job").last()
+        job = last.job if last else None
+        replayed_ms = (job.ended_ms if job else 0) or 0
         # A replay resolves a group by emptying it, so any message in a later scan disproves that.
         has_leftovers = 0 < replayed_ms <= (comparison.scan.scanned_ms or 0)
-        if has_leftovers or comparison.has_failed_since(scanned, group.state_ms):
+        if job and has_leftovers and comparison.has_only_leftovers(scanned, job):
+            group.change_state(GroupState.OPEN, clock.now_ms())
+        elif has_leftovers or comparison.has_failed_since(scanned, group.state_ms):
             since_ms = max(replayed_ms, comparison.estimate_start_ms(scanned))
             group.change_state(GroupState.REOPENED, since_ms, GroupEvent.Kind.REOPENED)
 
