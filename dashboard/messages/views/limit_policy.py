@@ -13,6 +13,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.messages.limit_policy import LimitPolicyPlan, LimitPolicyState
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -44,7 +45,9 @@ def limit_policy_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
         return HttpResponse()
     can_save = can_run_operation(rights, SET_POLICY, broker_id, vhost)
     context = _build_context(request, broker, queue)
-    context["shows_offer"] = can_save and not is_archive_requested(request.GET)
+    # The queue's following status has the same offer.
+    is_offered = rights.is_global_admin and get_auto_scan_status(broker, vhost, queue.name).needs_policy
+    context["shows_offer"] = can_save and not is_offered and not is_archive_requested(request.GET)
     return render(request, "messages/limit_policy_notice.html", context)
 
 
