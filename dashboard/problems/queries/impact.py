@@ -7,7 +7,7 @@ from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.problem import Code
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem
-from brokers.problems.incidents.queue_incidents import is_aftermath
+from brokers.problems.incidents.queue_incidents import find_source_queue, is_aftermath
 from brokers.registry.models import BrokerObject
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.queries.row import ProblemRow
@@ -34,7 +34,9 @@ def describe_impact(facts: VisibleBrokerState, row: ProblemRow) -> str:
 def find_source_slot(problem: Problem) -> int | None:
     """Return the ID of the queue that a problem is a symptom of."""
     queues = BrokerObject.objects.filter(broker=problem.broker, kind=Kind.QUEUE.value, vhost=problem.fault.vhost)
-    return queues.filter(name=problem.source_queue).order_by("-first_seen_ms").values_list("slot", flat=True).first()
+    # A problem that has ended isn't grouped, so it has no `source_queue`.
+    name = problem.source_queue or find_source_queue(problem, None)
+    return queues.filter(name=name).order_by("-first_seen_ms").values_list("slot", flat=True).first()
 
 
 def _count_queued_messages(facts: VisibleBrokerState, problem: Problem) -> dict[str, float]:
