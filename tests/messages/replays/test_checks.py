@@ -23,6 +23,7 @@ SCANNED_S = 1_800_000_000
         (SCANNED_S - 600, 50, False, "warning"),
         (SCANNED_S - 600, 0, True, "unknown"),
         (None, 0, False, "unknown"),
+        (None, 50, False, "warning"),
     ],
 )
 def test_check_reports_whether_failures_have_stopped(

@@ -162,6 +162,8 @@ def check_whether_failures_stopped(
 
     `growth` is the queue's growth in messages per minute.
     """
+    if growth >= 1:
+        return PreReplayCheck("warning", f"The dead-letter queue is growing by {formats.format_count(growth)}/min.")
     if last_failure_s is None:
         return PreReplayCheck(
             "unknown", "These messages have no timestamps, so Warren can’t tell whether failures have stopped."
@@ -173,11 +175,6 @@ def check_whether_failures_stopped(
         return PreReplayCheck("warning", f"The cause may not be fixed yet. The last message failed at {last}.")
     if is_partial:
         return PreReplayCheck("unknown", "The peek did not reach the newest messages, so failures may be continuing.")
-    if growth >= 1:
-        return PreReplayCheck(
-            "warning",
-            f"The dead-letter queue is growing by {formats.format_count(growth)}/min. Peek again for the new failures.",
-        )
     return PreReplayCheck("ok", f"No failures between {last} and the peek at {scanned}.")
 
 
