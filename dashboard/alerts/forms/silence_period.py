@@ -72,4 +72,4 @@ class SilencePeriodForm(Form):
                     name = str(error["loc"][0])
                     self.add_errors({name: _WEEKLY_ERRORS[name]})
                 else:
-                    self.add_errors({"end_time": str(error["ctx"]["error"])})
+                    self.add_errors({"days": str(error["ctx"]["error"])})
