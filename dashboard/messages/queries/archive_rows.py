@@ -184,7 +184,7 @@ class ArchiveListing:
             if not self._can_see(queue):
                 continue
             row = self._create_row(queue)
-            row.counts_by_reason["Copied by the last peek, which left the messages in RabbitMQ."] = count
+            row.counts_by_reason["Copied by the last peek, which removed nothing from the queue."] = count
             row.add_expiry(expires_ms)
             if self._may(Permission.PEEK, row):
                 row.url = f"{build_dead_letters_url(*queue)}&archived=0"

@@ -102,7 +102,8 @@ def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = ""
         messages.success(request, _describe_saved_silence(form))
         return _redirect_back(request, broker_id)
     vhost = problems[0].fault.vhost
-    around = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True).active
+    around = list_open_problems(rights, broker_id, vhost, clock.now_ms(), live=True)
+    open_problems = around.select(recommendations=False).active
     response = _render_dialog(
         request,
         "problems/silence.html",
@@ -110,7 +111,7 @@ def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = ""
         problems,
         worse=worse,
         scopes=acting.list_silence_scopes(problems),
-        open_count=sum(not vhost or problem.fault.vhost == vhost for problem in around),
+        open_count=sum(not vhost or problem.fault.vhost == vhost for problem in open_problems),
     )
     if chosen.errors:
         response.status_code = HTTPStatus.UNPROCESSABLE_ENTITY
