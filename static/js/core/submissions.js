@@ -5,7 +5,7 @@ import { basePath } from "./base_path.js";
 import { showPage } from "./dialog_view.js";
 import { getPageSignal, onPage } from "./page.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";
-import { showResult, showResults } from "./toasts.js";
+import { removeRepeatedResults, showResult, showResults } from "./toasts.js";
 
 export const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
 const KEY = "submission";
@@ -126,6 +126,7 @@ if (isFormResponse()) saveTabValue(KEY, "");
 onPage(() => {
   // This is behind the server's clock by the time that the page took to load, so it never misses an audit entry.
   clockOffsetMs = document.body.dataset.renderedAt * 1000 - Date.now();
+  removeRepeatedResults();
   lookUpLostResult();
 });
 addEventListener("pageshow", (event) => event.persisted && lookUpLostResult());

@@ -32,6 +32,15 @@ export function showResults(callouts) {
     callout.addEventListener("submit", () => setTimeout(() => callout.remove()));
     getContainer().append(callout);
   }
+  removeRepeatedResults();
+}
+
+/** The next page and a late response can both bring the same flash message. */
+export function removeRepeatedResults() {
+  const onPage = new Set([...document.querySelectorAll("#results .callout p")].map((text) => text.textContent));
+  for (const text of document.querySelectorAll(".toasts .callout p")) {
+    if (onPage.has(text.textContent)) text.closest(".callout").remove();
+  }
 }
 
 /** Show a result. Its `action` has a `text`, and either an `href` or a function `run`. */
