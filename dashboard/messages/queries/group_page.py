@@ -143,6 +143,10 @@ class DeadLetterGroupDetails:
         )
 
     @property
+    def found_at(self) -> dt.datetime | None:
+        return datetime_from_ms(self.scanned.found_ms or self.scan.scanned_ms)
+
+    @property
     def last_seen(self) -> dt.datetime | None:
         return datetime_from_ms(self.last_failure_timestamp * 1000) if self.last_failure_timestamp else None
 

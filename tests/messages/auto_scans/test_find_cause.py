@@ -3,13 +3,20 @@
 import pika
 import pytest
 
+from brokers.alerts.models import Alert, AlertPhase
+from brokers.core.clock import now_ms
+from brokers.core.text.queue_links import build_dead_letters_url
+from brokers.findings.health.problem import Code
+from brokers.findings.models import Occurrence
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.models import Scan, ScanGroup
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows
 from tests.support.builders import make_user
 from tests.support.messages.scans import run_scan_jobs
+from tests.support.waiting import wait_until
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = pytest.mark.gate
@@ -75,6 +82,32 @@ def test_old_peek_shows_no_zero_and_its_groups_are_not_blamed(site, problem_url,
         text = Page.open(admin, problem_url).text
         assert "unknown currency" in text
         assert "gateway timed out" not in text
+
+
+def test_queue_page_counts_the_messages_that_an_old_peek_missed(site, problem_url, admin):
+    site.channel.queue_purge(QUEUE)
+    site.published[QUEUE] = 0
+    Page.open(admin, problem_url).press("Find the cause", confirmed="1")
+    run_scan_jobs()
+    Scan.objects.update(scanned_ms=1000)
+    fail(site, "ValueError: unknown currency", 2)
+    url = build_dead_letters_url(site.broker.pk, site.vhost, QUEUE)
+
+    def is_counted():
+        site.poll()
+        return "2 messages have arrived since the last peek" in Page.open(admin, url).text
+
+    wait_until(is_counted, 30, "the page shows the polled depth")
+    assert "0 messages" not in Page.open(admin, url).text
+
+
+def test_ended_problem_links_to_its_dead_letters(site, problem_url, admin):
+    record_new_and_resolved_problems(now_ms())
+    Alert.objects.update(state=AlertPhase.ENDED, ended_ms=now_ms())
+    Occurrence.objects.update(ended_ms=now_ms(), code=Code.FAILING)
+    page = Page.open(admin, problem_url)
+    assert "Resolved at" in page.text
+    assert QUEUE in page.follow("Open dead letters").text
 
 
 @pytest.mark.parametrize("answer", [{}, {"follow_dead_letters": ""}])
