@@ -240,7 +240,7 @@ def _build_preview_context(form: RuleForm, *, adds_channel: bool) -> dict[str, o
         return {"now": None}
     rights = form.access.rights
     selectable = {channel.name for channel in list_selectable_channels(rights, form.stored)}
-    advice = "Add a channel" if rights.is_global_admin else "Ask an administrator for a channel"
+    advice = "Create a channel below" if rights.is_global_admin else "Ask an administrator for a channel"
     if selectable:
         advice = "Select an enabled channel for this severity" if rule.notify else "Select a channel"
     return {

@@ -55,7 +55,7 @@ def test_new_rule_fires_is_silenced_and_resolves(
     page.get_by_label("Reason").fill("Rolling back")
     page.get_by_role("button", name="Silence", exact=True).click()
     expect(page.get_by_role("link", name="1 silenced")).to_be_visible()
-    page.locator("#main").get_by_role("link", name="Silenced").click()
+    page.locator(".tabs").get_by_role("link", name="Silenced").click()
     silence = page.get_by_role("row", name=re.compile("payments.capture in payments on shop"))
     expect(silence).to_contain_text("Rolling back")
     silence.get_by_role("button", name="End now").click()
