@@ -66,4 +66,4 @@ def test_new_rule_fires_is_silenced_and_resolves(
     polls(server, "go_on(5, 14)")
     expect(row).to_have_count(0)
     page.locator("#main").get_by_role("link", name="History").click()
-    expect(page.get_by_role("region", name="History")).to_contain_text("Resolved: Consumer lag")
+    expect(page.get_by_role("row").filter(has_text="payments.capture").first).to_contain_text("Resolved")
