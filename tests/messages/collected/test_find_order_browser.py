@@ -106,6 +106,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         )
         wait_until(lambda: read_queue().get("collected") == total - len(orders), 60, "the poll counts the rest")
     expect(page.locator("#main")).to_contain_text(f"{len(orders):,} sent, none failed again")
-    assert clicks <= 6
+    # One click confirms the policy, which is never preselected.
+    assert clicks <= 7
     assert handler.processed == Counter(orders)
     assert shop.count(DLQ) == shop.count("work") == 0
