@@ -21,7 +21,6 @@ from brokers.polling.responses.costs import RequestCost
 from brokers.rabbitmq.errors import (
     BrokerError,
     ErrorKind,
-    NotFoundError,
     ResponseError,
     UnauthorizedError,
     UnreachableError,
@@ -264,17 +263,6 @@ def _uses_dead_lettering(declared: BrokerDefinitions) -> bool:
     )
 
 
-def _can_access_vhost(api: Management, vhost: str) -> bool:
-    """Return whether the monitoring user can access a vhost.
-
-    Also return True if the vhost was just deleted, so that it isn't reported as a permission problem.
-    """
-    try:
-        return api.can_access_vhost(vhost)
-    except NotFoundError:
-        return True
-
-
 def _find_inaccessible_vhosts(
     declared: BrokerDefinitions, asking: _DefinitionsFetcher
 ) -> tuple[frozenset[str] | None, frozenset[str]]:
@@ -291,7 +279,7 @@ def _find_inaccessible_vhosts(
     closed, unsure = set(silent[_ASKED_VHOSTS:]), set()
     for name in silent[:_ASKED_VHOSTS]:
         is_open = asking.fetch_or_record_error(
-            f"whether vhost {quote_name(name)} is accessible", partial(_can_access_vhost, asking.api, name)
+            f"whether vhost {quote_name(name)} is accessible", partial(asking.api.can_access_vhost, name)
         )
         if is_open is None:
             unsure.add(name)

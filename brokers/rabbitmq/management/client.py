@@ -351,11 +351,16 @@ class Management(BaseManagement):
     # --- permissions
 
     def can_access_vhost(self, vhost: str) -> bool:
-        """Return whether the user can access a vhost, either through permissions or as an administrator."""
+        """Return whether the user can access a vhost, either through permissions or as an administrator.
+
+        A vhost that was just deleted hides nothing, so it counts as accessible.
+        """
         try:
             self.list_policies(vhost)
         except NoVhostPermissionsError:
             return False
+        except NotFoundError:
+            return True
         return True
 
     # --- pagination

@@ -173,6 +173,7 @@ def test_monitoring_user_can_read_what_it_needs(broker: TestBroker, watching: Ma
     assert watching.list_nodes()
     assert watching.fetch_overview().listeners
     assert watching.can_access_vhost(vhost)
+    assert watching.can_access_vhost(f"{vhost}-just-deleted")
     assert watching.list_queues(vhost) == []
     if broker.release >= (4, 0):
         assert watching.list_feature_flags()
