@@ -61,7 +61,7 @@ _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
 _FORM_NAMES = {"object": "include", "above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
 # A rate is measured over about 10 seconds, so without a window every burst or pause would cross the threshold.
 _RATE_UNITS, _RATE_WINDOW = {"messages/s", "count/s"}, "5m"
-_UNIT_HINT = "A number without a unit is minutes."
+_UNIT_HINT = "Default unit: minutes."
 # The fields that previews send in their URL. A new channel's fields have secrets.
 _PREVIEWED = "#rule-form [name]:not([name^='channel-']):not([name='csrfmiddlewaretoken']):not([name='note'])"
 # Choosing an object type, a metric or a comparison replaces the fields that depend on it.

@@ -78,7 +78,7 @@ class BrokerForm(Form):
         "Labels the broker, and guards against accidental load tests.",
     )
     follow_dead_letters = Checkbox("Follow dead-letter queues", FOLLOW_TERMS)
-    taps_disabled = Checkbox("Disable live taps", "Nobody can watch messages live.")
+    taps_disabled = Checkbox("Disable live taps")
     management_url = _ManagementUrlField(
         "Management URL",
         "Any node, or a load balancer.",
@@ -113,11 +113,7 @@ class BrokerForm(Form):
     oauth_ca_pem = Text(
         "Provider’s CA certificate", "Leave blank to use the system's CA certificates.", example=_CERTIFICATE, rows=4
     )
-    acting_username = Name(
-        "Management user",
-        "Leave blank to use the monitoring user.",
-        attrs={"maxlength": 255},
-    )
+    acting_username = Name("Management user", "Default: the monitoring user.", attrs={"maxlength": 255})
     acting_password = Secret("Management user’s password")
     amqp_urls = _UrlsField(
         "AMQP URLs",

@@ -18,7 +18,7 @@ from brokers.core.units.quantities import parse_quantity, parse_whole_quantity
 from brokers.core.units.times import parse_date
 from dashboard.core.time_range.window import parse_url_time_ms
 
-_MINUTES_HINT = "For example, 90s, 5m or 2h. A number without a unit is minutes."
+_MINUTES_HINT = "For example, 90s, 5m or 2h. Default unit: minutes."
 KEPT = "Leave blank to keep the saved value"
 # The `attrs` for fields that contain prose, which let the browser check spelling and capitalize.
 PROSE = {"spellcheck": False, "autocapitalize": False}

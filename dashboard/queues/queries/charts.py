@@ -66,6 +66,7 @@ def build_queue_charts(
         if figure.key == "failures" and queue.detail.type == "stream":
             continue  # A stream's consumers can't reject messages.
         series = tuple(ChartSeries(name, Kind.QUEUE, broker_id, queue.vhost, queue.name) for name in figure.metrics)
+        usual = build_usual_range_legend(target, figure, window)
         cards[figure.key] = ChartCard(
             figure=add_threshold_lines(figure, alerts),
             label=f"{figure.title} for {queue.name}, {figure.says}",
@@ -76,7 +77,8 @@ def build_queue_charts(
             cadence_ms=cadence_ms,
             says=says,
             explore_url=f"{charts_url}?{ChartUrl(series, usual=bool(figure.usual)).query(window.query)}",
-            usual=build_usual_range_legend(target, figure, window),
+            # One note about missing history is enough.
+            usual=usual if usual and (usual.available or figure in first) else None,
         )
     return Charts(cards=cards, window=window, points_url=points_url)
 

@@ -175,7 +175,7 @@ def _explain_why_prefetch_is_unknown(now: Mapping[str, float]) -> str:
 
 
 def _format_memory_caption(number: float) -> str:
-    return "" if math.isnan(number) else f"({formats.format_size(number)} of memory used)"
+    return "" if math.isnan(number) else f"({formats.format_size(number)} in memory)"
 
 
 def describe_peak_of_ready_messages(hour: Series, now: float, zone: dt.tzinfo) -> str:

@@ -23,5 +23,5 @@ function explainEmptyPlot(chart) {
   const shown = listShownTraces(chart);
   if (chart.figure.traces.length && !shown.length) return "All series are hidden";
   const columns = shown.flatMap((trace) => [getColumn(chart, trace), getColumn(chart, trace, "then")]);
-  return findExtremes(chart, columns).low === undefined ? "No data in this time range" : "";
+  return findExtremes(chart, columns).low === undefined ? "No data in this range" : "";
 }

@@ -182,7 +182,7 @@ def test_an_undone_plan_no_longer_offers_to_close(any_feed):
     applied = feed.open_plan()[1].press("Apply 1 change")
     assert "Close connections…" in applied.links
 
-    applied.press("Undo 1 change").press("Apply 1 change")
+    applied.press("Undo 1 change…").press("Apply 1 change")
 
     assert "Close connections…" not in Page.open(feed.browser, applied.path).links
 

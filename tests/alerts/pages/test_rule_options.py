@@ -150,7 +150,7 @@ def test_condition_that_cannot_work_for_the_selected_queues_gets_a_warning():
 
 def test_durations_and_percentages_name_their_unit(admin):
     form = Page.open(admin, "/alerts/rules/threshold", measure="publish_rate", include="orders")
-    assert form.text.count("A number without a unit is minutes.") == 2
+    assert form.text.count("Default unit: minutes.") == 2
     for window, warns in (("300", True), ("300m", False), ("10", False)):
         preview = Page.open(admin, "/alerts/rules/now", measure="publish_rate", window=window)
         assert ("minutes. If you meant seconds, write" in preview.text) == warns
