@@ -171,6 +171,7 @@ MIDDLEWARE = [
     "dashboard.core.security.NeverCacheMiddleware",
     "dashboard.core.api.middleware.ApiMiddleware",
     "dashboard.core.static_files.StaticFilesMiddleware",
+    "dashboard.core.cache_check.CacheCheckMiddleware",
     "dashboard.core.in_place.InPlaceMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
     "dashboard.core.probe_hosts.ProbeHostMiddleware",

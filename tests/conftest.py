@@ -19,7 +19,6 @@ from django.db import connection
 from django.db.models.signals import post_migrate
 from hypothesis.internal.conjecture import providers
 
-from brokers.alerts import compiled_rule
 from brokers.core import by_broker
 from brokers.metrics.series import snapshots
 from dashboard.accounts.api import streaming
@@ -200,7 +199,6 @@ def _fresh_memory() -> Iterator[None]:
     """Clear the per-broker caches, because the next test's database reuses broker IDs."""
     yield
     by_broker.clear_broker_caches()
-    compiled_rule._load_rules_cached.cache_clear()
     chart_series.clear_series_cache()
     snapshots.clear_table_cache()
     if streaming._running.total():

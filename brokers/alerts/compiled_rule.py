@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import lru_cache
-
-from django.db.models import Count, Max, Sum
 
 from brokers.alerts.condition import Condition, build_condition
 from brokers.alerts.models import Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import RuleScope, build_scope
+from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 
@@ -63,12 +61,6 @@ class EnabledRule:
         return [self._compiled] if self._compiled.scope.matches_broker(name) else []
 
 
+@cache_until_changed(Version(Rule, "COUNT(*)", "MAX(changed_ms)", "SUM(revision)", "SUM(id)", where="enabled"))
 def load_enabled_rules() -> tuple[EnabledRule, ...]:
-    """Return the enabled rules. This costs one cheap query unless a rule has changed."""
-    totals = Rule.objects.filter(enabled=True).aggregate(Count("id"), Max("changed_ms"), Sum("revision"), Sum("id"))
-    return _load_rules_cached(tuple(totals.values()))
-
-
-@lru_cache(maxsize=1)
-def _load_rules_cached(_signature: tuple[object, ...]) -> tuple[EnabledRule, ...]:
     return tuple(EnabledRule(rule) for rule in Rule.objects.filter(enabled=True).order_by("id"))

@@ -25,8 +25,8 @@ from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import run_part
 from brokers.messages.auto_scans.poll_metrics import has_collected_queues
 from brokers.metrics.read import UnknownMetricError
+from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.models import Snapshot
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
@@ -207,6 +207,6 @@ def _get_last_time_broker_was_unresponsive(broker_id: int) -> int:
 
 def _get_last_poll_times(broker_id: int) -> tuple[int, int]:
     """Return the times of the two most recently stored polls, newest first. A missing poll gives 0."""
-    times = Snapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True)[:2]
+    times = [row.at_ms for row in reversed(load_history_index(broker_id).snapshots[-2:])]
     newest_ms, previous_ms, *_ = (*times, 0, 0)
     return newest_ms, previous_ms

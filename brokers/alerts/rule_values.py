@@ -26,9 +26,9 @@ from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
+from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.snapshots import list_snapshot_rows
 from brokers.metrics.usual_range.method import compute_ratio_to_usual_bound
 from brokers.metrics.usual_range.read import get_usual_range_for_objects
 
@@ -86,7 +86,8 @@ class RuleSampleReader:
             raise UnknownMetricError(f"Unknown {kind} metric {name!r}.")
         if not len(slots):
             # Alerts for deleted objects resolve at the next poll.
-            polled = [row.at_ms for row in list_snapshot_rows(self.broker_id, self.after_ms + 1, self.until_ms)]
+            rows = load_history_index(self.broker_id).list_snapshots(self.after_ms + 1, self.until_ms)
+            polled = [row.at_ms for row in rows]
             return MetricSamples(np.array(polled, np.int64), slots, np.empty((0, len(polled))))
         if name == STALENESS:
             return read_downtime_samples(self.broker_id, self.after_ms, self.until_ms)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from brokers.core.by_broker import BrokerCache
 from brokers.core.severity import Severity
+from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.events import drop_closed_events
 from brokers.findings.expectations import apply_expectations
 from brokers.findings.finding import Finding
@@ -53,24 +53,26 @@ class CurrentFindings:
         return found
 
 
-_cache: BrokerCache[tuple[Hashable, CurrentFindings]] = BrokerCache()
+# Revisions are random, and a sum of all their bits would overflow.
+_REVISIONS = Version(
+    DetectorRecord,
+    "SUM(revision & 281474976710655)",
+    "SUM(CASE WHEN failed THEN id * id ELSE 0 END)",
+    where="broker_id = %s",
+)
 
 
+@cache_until_changed(_REVISIONS)
 def get_current_findings(broker_id: int) -> CurrentFindings:
-    """Return a broker's findings. While they are unchanged, this costs one query and returns the same object."""
+    """Return a broker's findings. While they are unchanged, this returns the same object."""
     records = DetectorRecord.objects.filter(broker_id=broker_id).order_by("detector")
     rows = tuple(records.values_list("detector", "revision", "failed"))
-    cached = _cache.get(broker_id)
-    if cached is not None and cached[0] == rows:
-        return cached[1]
     findings: list[Finding] = []
     for detector, revision, _ in rows:
         findings += load_findings(broker_id, detector, revision)
     findings = drop_closed_events(broker_id, findings)
     judged = apply_expectations(load_expectations(broker_id), findings) if findings else []
-    current = CurrentFindings(judged, frozenset(detector for detector, _, failed in rows if failed), reported=findings)
-    _cache[broker_id] = (rows, current)
-    return current
+    return CurrentFindings(judged, frozenset(detector for detector, _, failed in rows if failed), reported=findings)
 
 
 def invalidate_current_findings(broker_id: int) -> None:

@@ -7,6 +7,7 @@ from functools import partial
 from brokers.core import clock
 from brokers.core.batch_delete import delete_in_batches
 from brokers.core.clock import DAY_MS
+from brokers.core.versions import check_caches_once
 from brokers.findings.finding import Finding
 from brokers.findings.health.models import Expectation
 from brokers.findings.models import DetectorRecord, Occurrence
@@ -33,7 +34,8 @@ _NEW_MS = 90_000
 
 def poll(broker_id: int, token: str) -> str:
     """Poll a broker, and then look for problems. Live pages have the poll's data by then."""
-    outcome = polling.poll(broker_id, token)
+    with check_caches_once():
+        outcome = polling.poll(broker_id, token)
     if outcome == PollOutcome.STORED:
         has_changed = detect_after_poll(broker_id, clock.now_ms(), may_rest=True)
     else:

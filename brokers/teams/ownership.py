@@ -1,8 +1,4 @@
-"""Looks up the owner, runbook and description of queues without a database query for each queue.
-
-Call `load_owners` once per request or task, and reuse the result. The call costs two small queries if nothing has
-changed.
-"""
+"""Looks up the owner, runbook and description of queues without a database query for each queue."""
 
 from __future__ import annotations
 
@@ -11,8 +7,8 @@ from enum import StrEnum
 from functools import lru_cache, partial
 
 import msgspec
-from django.db.models import Count, Sum
 
+from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.work_queues import WorkQueueLookup
@@ -177,15 +173,14 @@ def _list_dead_letter_source_queues(encoded: bytes) -> tuple[str, ...]:
 
 def load_owners() -> Owners:
     """Return an object for looking up queue owners. Its data is cached until a team or queue profile changes."""
-    totals = (model.objects.aggregate(Count("pk"), Sum("version")) for model in (Team, QueueProfile))
-    return Owners(_load_ownership_data(tuple(value for total in totals for value in total.values())))
+    return Owners(_load_ownership_data())
 
 
-@lru_cache(maxsize=1)
-def _load_ownership_data(version: tuple[object, ...]) -> _OwnershipData:
+@cache_until_changed(*(Version(model, "COUNT(*)", "SUM(version)") for model in (Team, QueueProfile)))
+def _load_ownership_data() -> _OwnershipData:
     teams = {team.pk: team for team in sorted(Team.objects.all(), key=lambda team: team.name.casefold())}
     return _OwnershipData(
-        version,
+        object(),
         teams,
         list_queue_patterns(teams.values()),
         {(profile.broker_id, profile.vhost, profile.name): profile for profile in QueueProfile.objects.all()},

@@ -12,8 +12,9 @@ from urllib.parse import quote, unquote
 
 from django.http import HttpRequest
 
+from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.models import BrokerObject
+from brokers.registry.models import Broker, BrokerObject, ObjectRevision
 from dashboard.accounts.rights import Rights
 from dashboard.core.ids import parse_id
 
@@ -75,14 +76,18 @@ def search_visible_vhosts(rights: Rights, broker_ids: Collection[int], search: s
     Return the first few matching names, and a flag that is true if more vhosts match.
     """
     tests = {broker_id: rights.build_vhost_predicate_for_role(broker_id) for broker_id in broker_ids}
-    rows = BrokerObject.objects.filter(broker_id__in=broker_ids, kind=Kind.VHOST, gone_ms=None)
     wanted = search.casefold()
-    names = {name for broker_id, name in rows.values_list("broker_id", "name") if tests[broker_id](name)}
+    names = {name for broker_id, name in _list_vhosts() if broker_id in tests and tests[broker_id](name)}
     found = list(islice((name for name in sorted(names) if wanted in name.casefold()), LISTED_VHOSTS + 1))
     return found[:LISTED_VHOSTS], len(found) > LISTED_VHOSTS
 
 
 def find_brokers_with_vhost(vhost: str) -> set[int]:
     """Return the IDs of the brokers that have a vhost of this name."""
-    rows = BrokerObject.objects.filter(kind=Kind.VHOST, name=vhost, gone_ms=None)
-    return set(rows.values_list("broker_id", flat=True))
+    return {broker_id for broker_id, name in _list_vhosts() if name == vhost}
+
+
+@cache_until_changed(Version(ObjectRevision, "COUNT(*)", "SUM(broker_id)", "SUM(value)"))
+def _list_vhosts() -> list[tuple[int, str]]:
+    rows = BrokerObject.objects.filter(broker__in=Broker.objects.all(), kind=Kind.VHOST, gone_ms=None)
+    return list(rows.values_list("broker_id", "name"))

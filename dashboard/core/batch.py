@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
 
 from brokers.core import clock
+from brokers.core.versions import CacheCheck
 
 T = TypeVar("T")
 
@@ -42,6 +43,7 @@ class Batch:
     size: int = 0
     results: dict[Hashable, dict[Hashable, Any]] = field(default_factory=dict)
     locks: dict[Hashable, threading.RLock] = field(default_factory=dict)
+    cache_check: CacheCheck = field(default_factory=CacheCheck)
 
     def add_page(self, audience: Hashable) -> None:
         """Record that one more page belongs to this batch.
@@ -94,6 +96,11 @@ def run_query_once_per_batch(key: Hashable, read: Callable[[], T]) -> T:
 def get_batch_cache(key: Hashable) -> dict[Hashable, Any]:
     """Return a dictionary for caching small results until the current batch of live updates ends."""
     return run_query_once_per_batch(key, dict)
+
+
+def get_batch_time_ms() -> int:
+    """Return the time at which the current batch began, or else the current time. Equal times share more results."""
+    return active[0].now_ms if (active := _active.get()) else clock.now_ms()
 
 
 def is_large_batch() -> bool:

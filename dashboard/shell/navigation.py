@@ -14,7 +14,6 @@ from django.urls import reverse
 from django.utils.functional import SimpleLazyObject
 from django.utils.http import urlencode
 
-from brokers.core import clock
 from brokers.core.text import formats
 from brokers.polling.state import get_broker_state
 from dashboard.accounts.grant_labels import describe_scope
@@ -35,6 +34,7 @@ from dashboard.common.scope import (
     restrict_scope_to_user_access,
     search_visible_vhosts,
 )
+from dashboard.core.batch import get_batch_time_ms
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
 from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
@@ -363,7 +363,7 @@ def build_navigation(request: HttpRequest) -> Navigation | None:
     match = request.resolver_match
     name = (match.url_name or "") if match and match.namespace == "pages" else ""
     return Navigation(
-        get_request_rights(request), name, parse_page_scope(request), get_remembered_scope(request), clock.now_ms()
+        get_request_rights(request), name, parse_page_scope(request), get_remembered_scope(request), get_batch_time_ms()
     )
 
 

@@ -15,9 +15,7 @@ _EXPECTED = {
         r"\.(find_recent_steps_that_reduced_access|find_access_problems|list_recent_grants):",
         r"\.(read_coverage|load_queue_owners|_load_access_changes|iter_revert_findings):",
     ),
-    "Reads the list of history windows, about 600 per broker": (
-        r"\.(fetch_history_period_rows|find_history_start_ms):",
-    ),
+    "Reads the list of history windows, about 600 per broker": (r"\.(fetch_index_rows|_fetch_versions):",),
     "Summarizes recorded usage, which has a row limit": (r"\.(read_activity_per_user_and_vhost|load_queue_facts):",),
     "An hourly cleanup of a table with a row limit": (r"\.(_prune_history|delete_old_changes|delete_old_usage):",),
     "Rechecks the failure groups that are kept for their history": (r"\.delete_old_scans:",),

@@ -1,13 +1,11 @@
-"""Loads a broker's expectations, with one query while they are unchanged."""
+"""Loads and caches a broker's expectations."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from django.db.models import Count, Sum
-
-from brokers.core.by_broker import BrokerCache
+from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.health.models import Expectation, NewestOnly, Target
 from brokers.findings.health.problem import Code
 
@@ -16,7 +14,6 @@ from brokers.findings.health.problem import Code
 class Expectations:
     """A broker's expectations. Don't modify the rows, because threads share them."""
 
-    version: tuple[int, int]
     rows: Mapping[Target, Expectation]
 
     def covers(self, kind: str, vhost: str, name: str, code: str) -> bool:
@@ -33,18 +30,9 @@ class Expectations:
         )
 
 
-_loaded: BrokerCache[Expectations] = BrokerCache()
-
-
+@cache_until_changed(Version(Expectation, "COUNT(*)", "SUM(version)", where="broker_id = %s"))
 def load_expectations(broker_id: int) -> Expectations:
-    rows = Expectation.objects.filter(broker_id=broker_id)
-    totals = rows.aggregate(count=Count("pk"), sum=Sum("version", default=0))
-    version = (totals["count"], totals["sum"])
-    cached = _loaded.get(broker_id)
-    if cached is None or cached.version != version:
-        cached = Expectations(version, {row.target: row for row in rows} if totals["count"] else {})
-        _loaded[broker_id] = cached
-    return cached
+    return Expectations({row.target: row for row in Expectation.objects.filter(broker_id=broker_id)})
 
 
 def list_queues_with_expected_drops(broker_id: int) -> frozenset[tuple[str, str]]:

@@ -27,6 +27,7 @@ from brokers.metrics.lag.uncounted import UNCOUNTED
 from brokers.metrics.lag.work_hints import WorkHints, build_work_hints
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.metrics.series.current import build_reorder_function
+from brokers.metrics.series.index import get_newest_snapshot_row
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.metrics.series.store import load_metric_intervals
@@ -77,11 +78,9 @@ def compute_consumer_states(
         return replace(poll, hints=tracker.hints[1])
 
     with tracker.lock:
-        newest = (
-            StoredSnapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True).first()
-        )
+        newest = get_newest_snapshot_row(broker_id)
         paced = tracker.paced
-        if not paced.at_ms or (newest is not None and newest != paced.at_ms):
+        if not paced.at_ms or (newest is not None and newest.at_ms != paced.at_ms):
             paced = _catch_up_on_missed_snapshots(
                 paced, broker_id, snapshot.at_ms, read_poll, every_ms
             ) or _rebuild_states_from_snapshots(

@@ -11,6 +11,7 @@ import msgspec
 import numpy as np
 
 from brokers.core.by_broker import BrokerCache
+from brokers.core.versions import Version
 from brokers.metrics.lag.pace import get_job_seconds, select_pace_columns
 from brokers.metrics.lag.work_hints import CODES, WorkOverride
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot, encode_snapshot
@@ -20,6 +21,7 @@ from brokers.rabbitmq.libraries.work_patterns import CELERY, WorkPattern
 from brokers.registry.details import QueueDetail
 
 logger = logging.getLogger(__name__)
+_OVERRIDES = Version(QueuePaces, "overrides", where="broker_id = %s")
 _PATTERNS = {code: pattern for pattern, code in CODES.items()}
 
 
@@ -117,7 +119,7 @@ def save_overrides(broker_id: int, overrides: Mapping[int, WorkOverride]) -> Non
 
 
 def load_encoded_overrides(broker_id: int) -> bytes:
-    return bytes(QueuePaces.objects.filter(broker_id=broker_id).values_list("overrides", flat=True).first() or b"")
+    return bytes(_OVERRIDES.read(broker_id) or b"")
 
 
 def decode_overrides(encoded: bytes) -> dict[int, WorkOverride]:

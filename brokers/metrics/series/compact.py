@@ -14,10 +14,10 @@ import numpy as np
 
 from brokers.metrics.series import blocks, codec, snapshots, spans
 from brokers.metrics.series.history_segment import build_snapshot_times
+from brokers.metrics.series.index import SnapshotRow
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
-from brokers.metrics.series.snapshots import SnapshotRow
 from brokers.metrics.series.spans import NewBlock, NewHistoryPeriod
 
 # Snapshots are kept at least this long, because live pages and the next poll read them.

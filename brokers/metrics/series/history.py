@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from typing import TypeVar
@@ -11,7 +11,9 @@ from typing import TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.series import block_totals, blocks, snapshots, sql
+from brokers.core.versions import recheck_caches
+from brokers.metrics.series import block_totals, blocks, snapshots
+from brokers.metrics.series.blob_cache import iter_blobs
 from brokers.metrics.series.columns import CorruptBlockError, Floats
 from brokers.metrics.series.coverage import TimeRangeWithResolution, choose_resolution_per_subrange
 from brokers.metrics.series.history_segment import (
@@ -23,6 +25,7 @@ from brokers.metrics.series.history_segment import (
     Tables,
     build_segment,
 )
+from brokers.metrics.series.index import SpanRow, load_history_index
 from brokers.metrics.series.levels import Level, choose_resolution_for_interval
 from brokers.metrics.series.metrics import RATES, SELDOM, WITH_COUNTERS, Kind, MetricType
 from brokers.metrics.series.models import Block
@@ -36,7 +39,11 @@ from brokers.metrics.series.samples import (
     get_metric_type,
 )
 from brokers.metrics.series.snapshots import HistoryMovedError
-from brokers.metrics.series.spans import HistoryPeriodRow, check_history_periods_exist, list_history_periods
+from brokers.metrics.series.spans import (
+    check_history_periods_exist,
+    iter_blocks,
+    load_sample_times,
+)
 from brokers.metrics.series.store import load_metric_intervals
 
 logger = logging.getLogger(__name__)
@@ -199,21 +206,27 @@ class History:
         return np.array(sorted(groups), dtype=np.int64)
 
     def _load_storage_blocks(self, kind: Kind, groups: NDArray[np.integer]) -> OpenBlocks:
-        ids = self._list_history_period_ids()
         open_blocks: dict[tuple[int, int], blocks.StorageBlock] = {}
-        if not ids or not len(groups):
-            return open_blocks
-        without_blocks = set(ids)
-        for span_id, group, payload in sql.iter_block_rows(ids, str(kind), groups.tolist()):
-            without_blocks.discard(span_id)
+        for span_id, group, payload in self._iter_block_payloads(kind, groups.tolist()):
             try:
                 open_blocks[span_id, group] = blocks.decode_block(payload, group)
             except CorruptBlockError as error:
                 # A corrupt block is treated as a gap.
                 logger.warning("A block of span %s can't be read: %s", span_id, error)
-        if without_blocks:
-            check_history_periods_exist(list(without_blocks))
         return open_blocks
+
+    def _iter_block_payloads(self, kind: Kind, groups: list[int]) -> Iterable[tuple[int, int, bytes]]:
+        """The blocks of a single group are cached, because an object's page reads them several times."""
+        if len(groups) != 1:
+            return iter_blocks(self._list_history_period_ids(), kind, groups)
+
+        def fetch(ids: list[int]) -> Iterable[tuple[int, bytes]]:
+            found = {span_id: payload for span_id, _, payload in iter_blocks(ids, kind, groups)}
+            return [(span_id, found.get(span_id, b"")) for span_id in ids]
+
+        sources = [source for segment in self.segments for source in segment.sources]
+        keys = {one.span_id: (one.span_id, one.span_start_ms, kind, groups[0]) for one in sources}
+        return [(span_id, groups[0], payload) for span_id, payload in iter_blobs(keys, fetch) if payload]
 
 
 def open_history(
@@ -230,20 +243,19 @@ def open_history(
     - `context_ms`: how much extra history to load before `start_ms`. Rates at the start of the range are computed from
       these earlier samples.
     """
-    rows = snapshots.list_snapshot_rows(broker_id, start_ms - context_ms, end_ms)
-    spans: list[HistoryPeriodRow] = []
+    index = load_history_index(broker_id)
+    rows = index.list_snapshots(start_ms - context_ms, end_ms)
+    used: dict[int, tuple[Level, SpanRow]] = {}
 
     def load_windows(level: Level, from_ms: int, until_ms: int) -> list[tuple[int, int]]:
-        loaded = list_history_periods(
-            broker_id, from_ms - (context_ms if level is Level.RAW else 0), until_ms, (level,)
-        )
-        known = {span.id for span in spans}
-        spans.extend(span for span in loaded if span.id not in known)
-        return [(span.start_ms, span.end_ms) for span in loaded]
+        found = index.list_spans(level, from_ms - (context_ms if level is Level.RAW else 0), until_ms)
+        used.update((span.id, (level, span)) for span in found)
+        return [(span.start_ms, span.end_ms) for span in found]
 
     stretches = choose_resolution_per_subrange(
         load_windows, start_ms, end_ms + 1, choose_resolution_for_interval(step_ms)
     )
+    spans = load_sample_times(list(used.values()))
     segments = [build_segment(stretch, spans, rows, context_ms) for stretch in stretches]
     return build_history(broker_id, segments)
 
@@ -273,8 +285,9 @@ def compute_lookback_ms(broker_id: int, metrics: Sequence[str]) -> int:
 
 def open_history_at_resolution(broker_id: int, level: Level, start_ms: int, end_ms: int) -> History:
     """Open a broker's history in [start_ms, end_ms), using only the resolution `level`."""
-    rows = snapshots.list_snapshot_rows(broker_id, start_ms - LONG_CONTEXT_MS, end_ms - 1) if level is Level.RAW else []
-    spans = list_history_periods(broker_id, start_ms - LONG_CONTEXT_MS, end_ms, (level,))
+    index = load_history_index(broker_id)
+    rows = index.list_snapshots(start_ms - LONG_CONTEXT_MS, end_ms - 1) if level is Level.RAW else []
+    spans = load_sample_times([(level, span) for span in index.list_spans(level, start_ms - LONG_CONTEXT_MS, end_ms)])
     return build_history(
         broker_id, [build_segment(TimeRangeWithResolution(level, start_ms, end_ms), spans, rows, LONG_CONTEXT_MS)]
     )
@@ -342,5 +355,5 @@ def retry_read_if_history_compacted(read: Callable[[], T]) -> T:
         try:
             return read()
         except HistoryMovedError:
-            continue
+            recheck_caches()
     return read()

@@ -15,6 +15,7 @@ from brokers.metrics.series.codec import PackedTable
 from brokers.metrics.series.columns import CorruptBlockError, Floats
 from brokers.metrics.series.coverage import TimeRangeWithResolution
 from brokers.metrics.series.current import find_common_indexes
+from brokers.metrics.series.index import SnapshotRow
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import SELDOM, Kind, MetricType
 from brokers.metrics.series.rates import HOLDS_LONGEST_MS, HOLDS_MS
@@ -30,7 +31,7 @@ from brokers.metrics.series.samples import (
     find_interval_start_indexes,
     get_metric_type,
 )
-from brokers.metrics.series.snapshots import SnapshotRow, find_index_of_object_id
+from brokers.metrics.series.snapshots import find_index_of_object_id
 from brokers.metrics.series.spans import HistoryPeriodRow
 
 logger = logging.getLogger(__name__)
@@ -55,6 +56,7 @@ class SampleRange:
     """
 
     span_id: int
+    span_start_ms: int
     samples: NDArray[np.intp]
     places: NDArray[np.intp]
 
@@ -346,7 +348,7 @@ def build_segment(
         polls = polls.select_samples(order)
     sources, begin = [], 0
     for span, samples in zip(spans, chosen, strict=True):
-        sources.append(SampleRange(span.id, samples, places[begin : begin + len(samples)]))
+        sources.append(SampleRange(span.id, span.start_ms, samples, places[begin : begin + len(samples)]))
         begin += len(samples)
     first = int(np.searchsorted(polls.times_ms, stretch.start_ms))
     return HistorySegment(stretch.level, polls, first, sources, rows, places[begin:])

@@ -1,7 +1,7 @@
 """Caches each broker's latest snapshot with its current rates, object names and sparkline data.
 
-Each web process decodes a snapshot once, then serves all pages and live updates from this cache. Checking for a newer
-snapshot takes one cheap query. Cached snapshots are immutable, so the data can't change while a page is being rendered.
+Each web process decodes a snapshot once, then serves all pages and live updates from this cache. Cached snapshots
+are immutable, so the data can't change while a page is being rendered.
 """
 
 from __future__ import annotations
@@ -10,12 +10,14 @@ import logging
 import threading
 from bisect import bisect_left
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
+from brokers.core.versions import recheck_caches
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.current import (
@@ -24,8 +26,8 @@ from brokers.metrics.series.current import (
     find_common_indexes,
     get_metric_values_for_objects,
 )
+from brokers.metrics.series.index import SnapshotRow, get_newest_snapshot_row, load_history_index
 from brokers.metrics.series.metrics import RATES, SELDOM, STOCKS, Kind, list_stored_metric_names
-from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.metrics.series.rates import GAP_CADENCES, HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
 from brokers.metrics.series.reduced_snapshots import (
     SPARK_COLUMNS,
@@ -38,6 +40,7 @@ from brokers.metrics.series.reduced_snapshots import (
     load_sparklines_from_blocks,
     select_columns_to_cache,
 )
+from brokers.metrics.series.snapshots import iter_payloads
 from brokers.metrics.series.store import load_metric_intervals
 from brokers.registry.slots import KnownObject, ObjectIndex
 
@@ -192,29 +195,27 @@ _caches = BrokerCache(lambda broker_id: _Cache(ObjectIndex(broker_id)))
 
 
 def get_latest_snapshot(broker_id: int) -> LatestSnapshot | None:
-    """Return a broker's latest snapshot, or None if it has none. Costs one cheap query if nothing changed."""
+    """Return a broker's latest snapshot, or None if it has none."""
     cache = _caches[broker_id]
-    newest = (
-        StoredSnapshot.objects.filter(broker_id=broker_id)
-        .order_by("-id")
-        .values_list("id", "at_ms", "cadence_ms")
-        .first()
-    )
-    if newest is None:
-        _caches.evict(broker_id)
-        return None
+    newest = get_newest_snapshot_row(broker_id)
     cached = cache.present
-    if cached is not None and cached.snapshot_id == newest[0]:
+    if cached is not None and newest is not None and cached.snapshot_id == newest.id:
         return cached
     with cache.lock:
-        cached = cache.present
-        if cached is not None and cached.snapshot_id == newest[0]:
-            return cached
-        cache.present = _refresh_cache(cache, *newest)
+        # Another thread may have stored a later snapshot in the cache.
+        if cache.present is not cached or (cached and newest and cached.snapshot_id > newest.id):
+            recheck_caches()
+        rows = load_history_index(broker_id).snapshots
+        if not rows:
+            _caches.evict(broker_id)
+            return None
+        if cache.present is None or cache.present.snapshot_id != rows[-1].id:
+            cache.present = _refresh_cache(cache, rows)
         return cache.present
 
 
-def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int) -> LatestSnapshot | None:
+def _refresh_cache(cache: _Cache, rows: Sequence[SnapshotRow]) -> LatestSnapshot | None:
+    at_ms = rows[-1].at_ms
     if cache.newest is not None and not 0 < at_ms - cache.newest.at_ms < KEEP_MS:
         # The cache is so old that later snapshots may have been compacted, or future-dated history was deleted.
         cache.newest, cache.recent, cache.sparks, cache.readings = None, deque(), deque(), {}
@@ -222,7 +223,7 @@ def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int)
     directory.refresh()
     cache.every_ms = load_metric_intervals(directory.broker_id)
     begins = not cache.recent
-    newest = _load_new_snapshots(cache, snapshot_id, at_ms)
+    newest = _load_new_snapshots(cache, rows)
     if newest is None:
         return None
     if begins:
@@ -236,9 +237,9 @@ def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int)
     tables = {kind: _build_latest_metrics(directory, kind, newest, cache) for kind in newest.tables}
     return LatestSnapshot(
         broker_id=directory.broker_id,
-        snapshot_id=snapshot_id,
+        snapshot_id=rows[-1].id,
         at_ms=newest.at_ms,
-        cadence_ms=cadence_ms,
+        cadence_ms=rows[-1].cadence_ms,
         complete=newest.complete,
         tables=tables,
         spark_times_ms=np.array([snapshot.at_ms for snapshot in cache.sparks], dtype=np.int64),
@@ -247,19 +248,18 @@ def _refresh_cache(cache: _Cache, snapshot_id: int, at_ms: int, cadence_ms: int)
     )
 
 
-def _load_new_snapshots(cache: _Cache, newest_id: int, at_ms: int) -> Snapshot | None:
-    """Add the snapshots up to `at_ms` to the cache, and return the newest readable one.
+def _load_new_snapshots(cache: _Cache, stored: Sequence[SnapshotRow]) -> Snapshot | None:
+    """Add the new snapshots to the cache, and return the newest readable one.
 
     A corrupt snapshot is logged and skipped, so pages show the previous one.
     """
-    broker_id = cache.directory.broker_id
-    rows = StoredSnapshot.objects.filter(broker_id=broker_id, id__lte=newest_id)
+    broker_id, newest_id, at_ms = cache.directory.broker_id, stored[-1].id, stored[-1].at_ms
     if cache.recent:
-        rows = rows.filter(id__gt=cache.newest_id)
+        rows = [row for row in stored if row.id > cache.newest_id]
     else:
-        rows = rows.filter(at_ms__gt=at_ms - SPARK_SPAN_MS - SPARK_STEP_MS, at_ms__lte=at_ms)
+        rows = [row for row in stored if at_ms - SPARK_SPAN_MS - SPARK_STEP_MS < row.at_ms <= at_ms]
         cache.sparks.clear()
-    moments = dict(rows.order_by("id").values_list("id", "at_ms"))
+    moments = {row.id: row.at_ms for row in rows}
     # Sparklines need one snapshot with counters per minute, and at least every second snapshot has them. Rates need all
     # recent snapshots.
     span_ms = _compute_snapshot_retention_ms(cache)
@@ -269,9 +269,7 @@ def _load_new_snapshots(cache: _Cache, newest_id: int, at_ms: int) -> Snapshot |
         minutes.setdefault(moment // SPARK_STEP_MS, []).append(row_id)
     needed.update(row_id for ids in minutes.values() for row_id in ids[-2:])
     snapshot = cache.newest
-    for row_id, payload in (
-        StoredSnapshot.objects.filter(id__in=needed).order_by("id").values_list("id", "payload").iterator(chunk_size=5)
-    ):
+    for row_id, payload in iter_payloads(row for row in rows if row.id in needed):
         old = moments[row_id] <= at_ms - span_ms
         try:
             snapshot = decode_snapshot(payload, metrics=SPARK_COLUMNS if old else None)

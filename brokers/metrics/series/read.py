@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 import numpy as np
-from django.db.models import Min
 from numpy.typing import NDArray
 
 from brokers.metrics.series.gaps import find_gap_indexes
 from brokers.metrics.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
+from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.metrics import RATES, Kind
-from brokers.metrics.series.models import Snapshot, Span
 from brokers.metrics.series.rates import HOLDS_MS
 from brokers.metrics.series.samples import (
     DisplayValues,
@@ -24,7 +24,7 @@ from brokers.metrics.series.samples import (
     compute_display_values,
     find_interval_start_indexes,
 )
-from brokers.metrics.series.spans import list_history_periods
+from brokers.metrics.series.spans import load_sample_times
 
 __all__ = [
     "DEFAULT_POINTS",
@@ -88,18 +88,19 @@ class SeriesByObject:
 
 def find_history_start_ms(broker_id: int) -> int | None:
     """Return the time of a broker's oldest stored sample, or None if it has no history."""
-    snapshot: int | None = Snapshot.objects.filter(broker_id=broker_id).aggregate(oldest=Min("at_ms"))["oldest"]
-    spans = Span.objects.filter(broker_id=broker_id, samples__gt=0).order_by("start_ms")
-    first = spans.values_list("start_ms", flat=True).first()
-    if first is None:
-        return snapshot
-    # If the sample times are unreadable, use the start of the window.
-    times = [
-        int(span.sample_times.times_ms[0])
-        for span in list_history_periods(broker_id, first, first + 1)
-        if len(span.sample_times)
-    ]
-    return min(moment for moment in (snapshot, *(times or [first])) if moment is not None)
+
+    def read() -> int | None:
+        index = load_history_index(broker_id)
+        times = [row.at_ms for row in index.snapshots]
+        oldest = [(level, next(filter(attrgetter("samples"), rows), None)) for level, rows in index.spans.items()]
+        first_ms = min((row.start_ms for _, row in oldest if row), default=None)
+        if first_ms is not None:
+            spans = load_sample_times([(level, row) for level, row in oldest if row and row.start_ms == first_ms])
+            # If the sample times are unreadable, use the start of the window.
+            times += [int(span.sample_times.times_ms[0]) for span in spans if len(span.sample_times)] or [first_ms]
+        return min(times, default=None)
+
+    return retry_read_if_history_compacted(read)
 
 
 def read_series(

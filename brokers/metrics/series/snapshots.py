@@ -12,15 +12,15 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.clock import MINUTE_MS
 from brokers.metrics.series import sql
+from brokers.metrics.series.blob_cache import clear_blob_cache, iter_blobs
 from brokers.metrics.series.codec import CorruptSnapshotError, PackedTable, decode_packed_table
+from brokers.metrics.series.index import SnapshotRow
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.models import Snapshot
 
 logger = logging.getLogger(__name__)
 
@@ -30,16 +30,6 @@ CACHE_BYTES = 48_000_000
 _CACHE_MS = 30 * MINUTE_MS
 # The Python objects of an entry. On a small broker, they take much more memory than its values.
 _ENTRY_BYTES = 500
-
-
-class SnapshotRow(msgspec.Struct, frozen=True, gc=False):
-    """A stored snapshot's metadata, without its payload."""
-
-    id: int
-    at_ms: int
-    stored_ms: int
-    cadence_ms: int
-    complete: bool
 
 
 class HistoryMovedError(Exception):
@@ -52,16 +42,9 @@ _cached_bytes = 0
 _lock = threading.Lock()
 
 
-def list_snapshot_rows(broker_id: int, start_ms: int, end_ms: int) -> list[SnapshotRow]:
-    """Return the snapshot rows between two times (inclusive), oldest first.
-
-    If two rows have the same time, only the later row is returned.
-    """
-    rows = [
-        SnapshotRow(row[0], row[1], row[2], row[3], bool(row[4]))
-        for row in sql.fetch_snapshot_rows(broker_id, start_ms, end_ms)
-    ]
-    return list({row.at_ms: row for row in rows}.values())
+def iter_payloads(rows: Iterable[SnapshotRow]) -> Iterator[tuple[int, bytes]]:
+    """Yield (ID, payload) for the snapshots that still exist, in the order of their IDs."""
+    return iter_blobs({row.id: row.cache_key for row in rows}, sql.iter_snapshot_payloads)
 
 
 def iter_snapshot_metrics(
@@ -79,22 +62,16 @@ def iter_snapshot_metrics(
             yield index, cached
         else:
             missing[row.id] = index
-    ids = list(missing)
-    for begin in range(0, len(ids), 200):
-        part = ids[begin : begin + 200]
-        fetched = 0
-        payloads = Snapshot.objects.filter(id__in=part).values_list("id", "payload")
-        for row_id, payload in payloads.iterator(chunk_size=20):
-            fetched += 1
-            row = rows[missing[row_id]]
-            try:
-                table = decode_packed_table(payload, kind, names)
-            except CorruptSnapshotError as error:
-                logger.warning("Snapshot %s can't be read: %s", row_id, error)
-                continue
-            yield missing[row_id], _cache_table(row, kind, names, table)
-        if fetched < len(part):
-            raise HistoryMovedError
+    for row_id, payload in iter_payloads([rows[index] for index in missing.values()]):
+        index = missing.pop(row_id)
+        try:
+            table = decode_packed_table(payload, kind, names)
+        except CorruptSnapshotError as error:
+            logger.warning("Snapshot %s can't be read: %s", row_id, error)
+            continue
+        yield index, _cache_table(rows[index], kind, names, table)
+    if missing:
+        raise HistoryMovedError
 
 
 def build_metric_matrices(
@@ -160,6 +137,7 @@ def clear_table_cache() -> None:
     with _lock:
         _cache.clear()
         _cached_bytes = 0
+    clear_blob_cache()
 
 
 def _get_cached_table(row: SnapshotRow, kind: Kind) -> PackedTable | None:

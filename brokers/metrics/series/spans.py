@@ -6,14 +6,16 @@ Every write is one short atomic transaction.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
 from django.db import IntegrityError, transaction
 
 from brokers.metrics.series import blocks, sql
+from brokers.metrics.series.blob_cache import iter_blobs
 from brokers.metrics.series.columns import CorruptBlockError
+from brokers.metrics.series.index import SpanRow, load_history_index
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot, Span, Upkeep
@@ -94,11 +96,34 @@ class WindowConflictError(Exception):
 def list_history_periods(
     broker_id: int, start_ms: int, end_ms: int, levels: Iterable[Level] = tuple(Level)
 ) -> list[HistoryPeriodRow]:
-    """Return the stored history periods that overlap [start_ms, end_ms), ordered by resolution and time."""
-    rows = sql.fetch_history_period_rows(broker_id, start_ms, end_ms, [int(level) for level in levels])
-    return [
-        HistoryPeriodRow(row_id, Level(level), start, end, bytes(packed)) for row_id, level, start, end, packed in rows
-    ]
+    """Return the stored history periods that overlap [start_ms, end_ms), ordered by resolution and time.
+
+    Raises `HistoryMovedError`.
+    """
+    index = load_history_index(broker_id)
+    return load_sample_times(
+        [(level, row) for level in sorted(levels) for row in index.list_spans(level, start_ms, end_ms)]
+    )
+
+
+def load_sample_times(rows: Sequence[tuple[Level, SpanRow]]) -> list[HistoryPeriodRow]:
+    """Raises `HistoryMovedError` if a period has been merged or deleted."""
+    packed = dict(iter_blobs({row.id: ("times", row.id, row.start_ms) for _, row in rows}, sql.iter_sample_times))
+    if len(packed) < len(rows):
+        raise HistoryMovedError
+    return [HistoryPeriodRow(row.id, level, row.start_ms, row.end_ms, packed[row.id]) for level, row in rows]
+
+
+def iter_blocks(span_ids: Sequence[int], kind: Kind, groups: Sequence[int]) -> Iterator[tuple[int, int, bytes]]:
+    """Yield (period ID, object group, payload). Raises `HistoryMovedError` if a period has been merged or deleted."""
+    if not span_ids or not groups:
+        return
+    without_blocks = set(span_ids)
+    for row in sql.iter_block_rows(span_ids, str(kind), groups):
+        without_blocks.discard(row[0])
+        yield row
+    if without_blocks:
+        check_history_periods_exist(list(without_blocks))
 
 
 def check_history_periods_exist(span_ids: Sequence[int]) -> None:

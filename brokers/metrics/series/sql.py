@@ -16,28 +16,27 @@ from brokers.metrics.series.models import Block, Snapshot, Span
 _SNAPSHOTS, _SPANS, _BLOCKS = (table._meta.db_table for table in (Snapshot, Span, Block))  # noqa: SLF001 # public, by name
 
 
-def fetch_snapshot_rows(broker_id: int, start_ms: int, end_ms: int) -> list[tuple[Any, ...]]:
-    """Return (id, at_ms, stored_ms, cadence_ms, complete) for the snapshots in an inclusive time range.
-
-    Rows are ordered by time and ID.
-    """
+def fetch_index_rows(broker_id: int) -> list[tuple[Any, ...]]:
+    """Return the broker's snapshots, whose level is None, and its history periods."""
     sql = (
-        f"SELECT id, at_ms, stored_ms, cadence_ms, complete FROM {_SNAPSHOTS} "  # noqa: S608 # names of ours
-        "WHERE broker_id = %s AND at_ms >= %s AND at_ms <= %s ORDER BY at_ms, id"
+        f"SELECT NULL, id, at_ms, stored_ms, cadence_ms, complete FROM {_SNAPSHOTS} WHERE broker_id = %s "  # noqa: S608
+        f"UNION ALL SELECT level, id, start_ms, end_ms, samples, NULL FROM {_SPANS} WHERE broker_id = %s"
     )
-    return list(_iter_query_rows(sql, [broker_id, start_ms, end_ms]))
+    with connection.cursor() as cursor:
+        cursor.execute(sql, [broker_id, broker_id])
+        return list(cursor.fetchall())
 
 
-def fetch_history_period_rows(
-    broker_id: int, start_ms: int, end_ms: int, levels: Sequence[int]
-) -> list[tuple[Any, ...]]:
-    """Return (id, level, start_ms, end_ms, ticks) for the history periods that overlap [start_ms, end_ms)."""
-    sql = (
-        f"SELECT id, level, start_ms, end_ms, ticks FROM {_SPANS} "  # noqa: S608
-        f"WHERE broker_id = %s AND level IN ({_build_placeholders(levels)}) AND end_ms > %s AND start_ms < %s "
-        "ORDER BY level, start_ms"
-    )
-    return list(_iter_query_rows(sql, [broker_id, *levels, start_ms, end_ms]))
+def iter_snapshot_payloads(ids: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+    """Yield (ID, payload), in the order of the IDs."""
+    sql = f"SELECT id, payload FROM {_SNAPSHOTS} WHERE id IN ({_build_placeholders(ids)}) ORDER BY id"  # noqa: S608
+    return _iter_query_rows(sql, ids)
+
+
+def iter_sample_times(span_ids: Sequence[int]) -> Iterator[tuple[int, bytes]]:
+    """Yield (period ID, encoded sample times), in the order of the IDs."""
+    sql = f"SELECT id, ticks FROM {_SPANS} WHERE id IN ({_build_placeholders(span_ids)}) ORDER BY id"  # noqa: S608
+    return _iter_query_rows(sql, span_ids)
 
 
 def iter_block_rows(span_ids: Sequence[int], kind: str, groups: Sequence[int]) -> Iterator[tuple[int, int, bytes]]:
@@ -69,5 +68,5 @@ def _build_placeholders(values: Sequence[object]) -> str:
 def _iter_query_rows(sql: str, values: Sequence[int | str]) -> Iterator[Any]:
     with connection.cursor() as cursor:
         cursor.execute(sql, values)
-        while rows := cursor.fetchmany(50):
+        while rows := cursor.fetchmany(20):
             yield from rows

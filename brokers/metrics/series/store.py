@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from brokers.core import clock
+from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.codec import Snapshot, decode_snapshot, encode_snapshot
+from brokers.metrics.series.index import get_newest_snapshot_row
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.registry.models import Broker
@@ -33,9 +35,11 @@ def load_snapshot(snapshot_id: int, kinds: Collection[Kind] | None = None) -> Sn
 
 
 def get_latest_snapshot_id(broker_id: int) -> int | None:
-    return StoredSnapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("id", flat=True).first()
+    row = get_newest_snapshot_row(broker_id)
+    return row.id if row else None
 
 
+@cache_until_changed(Version(Broker, "read_every_ms", where="id = %s"))
 def load_metric_intervals(broker_id: int) -> dict[str, int]:
     """Return how often each of the less frequently polled metrics is read, in milliseconds.
 

@@ -15,9 +15,9 @@ from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.definition import Form
 from brokers.metrics.derive import Values
 from brokers.metrics.registry import get_metric_definition
+from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.levels import Level, get_window_start
 from brokers.metrics.series.metrics import Kind
-from brokers.metrics.series.models import Span
 from brokers.metrics.usual_range.method import (
     MARGIN_STEPS,
     NOISE_FLOORS,
@@ -67,8 +67,9 @@ def read_usual_ranges(
 
 def _list_past_weeks_with_history(broker_id: int, end_ms: int) -> list[int]:
     """Return which past weeks have stored history, where 1 means last week."""
-    spans = Span.objects.filter(broker_id=broker_id, level__lte=Level.TEN_MINUTES).order_by("start_ms")
-    oldest_ms = spans.values_list("start_ms", flat=True).first()
+    spans = load_history_index(broker_id).spans
+    starts = [rows[0].start_ms for level, rows in spans.items() if rows and level <= Level.TEN_MINUTES]
+    oldest_ms = min(starts, default=None)
     return [week for week in range(1, WEEKS + 1) if oldest_ms is not None and oldest_ms <= end_ms - week * WEEK_MS]
 
 

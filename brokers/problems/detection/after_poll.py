@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from operator import attrgetter
 
+from brokers.core.versions import check_caches_once
 from brokers.findings.models import POLL_RECORD, DetectorRecord
 from brokers.findings.storage import load_findings
 from brokers.jobs.periodic.parts import record_skip, run_part
@@ -23,6 +24,7 @@ _LARGE_REST_MS = 60_000
 _get_outline = attrgetter("name", "code", "severity")
 
 
+@check_caches_once()
 def detect_after_poll(broker_id: int, now_ms: int, *, may_rest: bool = False) -> bool:
     """Check a broker's latest poll, unless that is done. Return whether a problem began, ended or changed severity."""
     run = partial(_check_latest_poll, broker_id, now_ms, may_rest=may_rest)

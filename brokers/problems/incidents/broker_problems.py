@@ -7,8 +7,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache, cached_property, partial
 
+from brokers.alerts.models import Silence
 from brokers.alerts.silences import get_active_silences
 from brokers.core.severity import RANKS
+from brokers.core.versions import Version
 from brokers.findings.current import get_current_findings
 from brokers.findings.expectations import apply_expectations
 from brokers.findings.faults import ProblemIdentity
@@ -40,6 +42,7 @@ from brokers.teams.ownership import Owners, load_owners
 
 # Detection is late if it is this far behind the poll before the latest one. Under load, it runs every 45 seconds.
 _LATE_MS = 90_000
+_LAST_DETECTION = Version(DetectorRecord, "checked_ms", where=f"broker_id = %s AND detector = '{POLL_RECORD}'")
 
 
 class ListPart(StrEnum):
@@ -94,10 +97,12 @@ class BrokerProblems:
 class ProblemLoader:
     """Loads the problems of one or more brokers. It looks for duplicates among the `compared` brokers."""
 
-    def __init__(self, compared: Sequence[BrokerFacts], selection: ProblemSelection, now_ms: int) -> None:
+    def __init__(
+        self, compared: Sequence[BrokerFacts], selection: ProblemSelection, silences: Sequence[Silence], now_ms: int
+    ) -> None:
         self._selection = selection
         self._now_ms = now_ms
-        self._silences = get_active_silences(now_ms)
+        self._silences = silences
         self._get_owners = cache(load_owners)
         self._shared = PartRun(0)
         self.duplicates: dict[int, Finding] = self._shared.call(
@@ -170,22 +175,23 @@ def is_detection_late(facts: BrokerFacts) -> bool:
     """Return whether polls arrive that no worker checks for problems."""
     if facts.at_ms is None or not facts.has_fresh_data:
         return False
-    record = DetectorRecord.objects.filter(broker_id=facts.id, detector=POLL_RECORD)
-    return not record.filter(checked_ms__gte=facts.at_ms - int(facts.cadence_s * 1000) - _LATE_MS).exists()
+    checked_ms = _LAST_DETECTION.read(facts.id)
+    return checked_ms is None or checked_ms < facts.at_ms - int(facts.cadence_s * 1000) - _LATE_MS
 
 
 def list_all_problems(now_ms: int) -> list[BrokerProblems]:
     """Return the problems of every broker, regardless of any user's grants."""
     brokers = Broker.objects.select_related("poll_state").order_by("name")
     all_facts = {broker: load_broker_facts(BrokerFacts, broker, now_ms) for broker in brokers}
-    loader = ProblemLoader(list(all_facts.values()), ProblemSelection(), now_ms)
+    loader = ProblemLoader(list(all_facts.values()), ProblemSelection(), get_active_silences(now_ms), now_ms)
     return [loader.load(broker, facts, UNRESTRICTED) for broker, facts in all_facts.items()]
 
 
 def load_broker_problems(broker: Broker, now_ms: int) -> BrokerProblems:
     """Return one broker's problems, regardless of any user's grants and of other brokers."""
     facts = load_broker_facts(BrokerFacts, broker, now_ms)
-    return ProblemLoader((), ProblemSelection(), now_ms).load(broker, facts, UNRESTRICTED)
+    loader = ProblemLoader((), ProblemSelection(), get_active_silences(now_ms), now_ms)
+    return loader.load(broker, facts, UNRESTRICTED)
 
 
 def assign_owners(problems: list[Problem], get_owners: Callable[[], Owners] = load_owners) -> list[Problem]:

@@ -72,7 +72,7 @@ def _add_columns(points: ChartPoints, latest: Mapping[str, float]) -> ChartPoint
 
 def _get_current_snapshot(broker_id: int, now_ms: int) -> LatestSnapshot | None:
     def read() -> LatestSnapshot | None:
-        snapshot = run_query_once_per_batch(("snapshot", broker_id), lambda: get_latest_snapshot(broker_id))
+        snapshot = get_latest_snapshot(broker_id)
         return (
             None if not snapshot or has_gap_since(broker_id, snapshot.at_ms, snapshot.cadence_ms, now_ms) else snapshot
         )

@@ -5,7 +5,7 @@ A user who can see only some vhosts gets totals for those vhosts, and no details
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
@@ -27,7 +27,7 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import UNDEFINED
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
-from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,10 +97,18 @@ def list_broker_states(
     )
 
 
+def get_brokers(broker_ids: Collection[int]) -> dict[int, Broker]:
+    """Return the brokers that still exist, by ID. Within a batch, `list_broker_states` has usually loaded them."""
+    loaded = get_batch_cache("brokers")
+    loaded.update(Broker.objects.in_bulk([pk for pk in broker_ids if pk not in loaded]).items())
+    return {pk: loaded[pk] for pk in broker_ids if pk in loaded}
+
+
 def _load_broker_states(rights: Rights, now_ms: int, broker_ids: tuple[int, ...] | None) -> list[VisibleBrokerState]:
     rows = Broker.objects.select_related("poll_state").order_by("name")
     if broker_ids is not None:
         rows = rows.filter(id__in=broker_ids)
+    get_batch_cache("brokers").update({broker.pk: broker for broker in rows})
     return [_build_visible_broker_state(rights, broker, now_ms) for broker in rows if rights.can_see_broker(broker.id)]
 
 

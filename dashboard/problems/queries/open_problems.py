@@ -14,10 +14,12 @@ from itertools import islice
 
 from django.db.models import F
 
+from brokers.alerts.silences import get_active_silences
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.core.large_tables import match_unindexed
 from brokers.core.severity import RANKS, Severity
+from brokers.core.versions import Version
 from brokers.findings.expectations import find_redundant_questions
 from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
 from brokers.findings.health.problem import Code
@@ -37,7 +39,7 @@ from brokers.problems.incidents.sources import (
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
-from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.metrics.facts import VisibleBrokerState, get_brokers, list_broker_states
 from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.problems.queries.failed_checks import find_failed_checks
 from dashboard.problems.queries.filters import collapse_incidents
@@ -121,6 +123,7 @@ class OpenProblems:
         return tuple(facts for facts in self.facts if facts.condition is Condition.NEW and not facts.failures)
 
 
+_LAST_ACTION = Version(AuditEntry, "id", where="outcome <> '' ORDER BY id DESC LIMIT 1")
 # Both caches are keyed by broker ID, with 0 for all brokers. A count starts with its creation time, and a list with its
 # expiry time.
 _counts: BrokerCache[dict[Hashable, tuple[int, ProblemCount]]] = BrokerCache(lambda _: {})
@@ -240,7 +243,8 @@ def list_resolved_problems(rights: Rights, brokers: Iterable[Broker], vhost: str
 
 
 def _get_last_audit_entry_id() -> int | None:
-    return AuditEntry.objects.exclude(outcome="").order_by("-id").values_list("id", flat=True).first()
+    last: int | None = _LAST_ACTION.read()
+    return last
 
 
 def _build_resolved_problem(broker: Broker, fault: ProblemIdentity, stored: StoredProblem) -> Problem:
@@ -281,9 +285,10 @@ def _load_problems_of_brokers(
     all_brokers: list[VisibleBrokerState] | None,
 ) -> OpenProblems:
     """If `all_brokers` is given, look for duplicate clusters among those too."""
-    found = Broker.objects.in_bulk([facts.id for facts in in_scope])
+    found = get_brokers([facts.id for facts in in_scope])
     in_scope = [facts for facts in in_scope if facts.id in found]
-    loader = ProblemLoader(all_brokers or in_scope, selection, now_ms)
+    silences = run_query_once_per_batch(("silences", now_ms), lambda: get_active_silences(now_ms))
+    loader = ProblemLoader(all_brokers or in_scope, selection, silences, now_ms)
     loaded = [
         loader.load(found[facts.id], facts, get_visibility(rights, facts.id), repeat_duplicates=bool(all_brokers))
         for facts in in_scope

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from operator import attrgetter
 
+from brokers.alerts.compiled_rule import load_enabled_rules
 from brokers.alerts.models import Rule
 from brokers.alerts.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.effective_threshold import describe_effective_threshold
@@ -40,6 +42,6 @@ def list_queue_thresholds(rights: Rights, queue: VisibleQueue, now_ms: int) -> t
 
 
 def _load_threshold_rules(rights: Rights) -> list[Rule]:
-    enabled = Rule.objects.filter(enabled=True, kind=Kind.QUEUE).order_by("measure", "name")
-    rules = [rule for rule in enabled if not rule.states and not has_boolean_metric(rule)]
+    enabled = sorted((one.row for one in load_enabled_rules()), key=attrgetter("measure", "name"))
+    rules = [rule for rule in enabled if rule.kind == Kind.QUEUE and not rule.states and not has_boolean_metric(rule)]
     return list(filter(RuleAccess.from_rights(rights).may_view, rules)) if rules else []

@@ -30,10 +30,10 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import ReadCache
+from dashboard.common.metrics.facts import get_brokers
 from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.connections.queries.handles import hash_connection_name
-from dashboard.core.batch import run_query_once_per_batch
 from dashboard.queues.queries.consumer_rows import (
     ConsumerRow,
     add_channel_stats,
@@ -116,9 +116,7 @@ def fetch_queue_details(queue: VisibleQueue) -> FetchedQueueDetails:
 
 def get_cached_queue_details(queue: VisibleQueue) -> FetchedQueueDetails:
     """Return the most recently fetched details, or empty details if none are cached."""
-    broker = run_query_once_per_batch(
-        ("broker", queue.facts.id), lambda: Broker.objects.filter(pk=queue.facts.id).first()
-    )
+    broker = get_brokers([queue.facts.id]).get(queue.facts.id)
     entry = _cache.peek(broker, (queue.vhost, queue.name, queue.last_change)) if broker else None
     return entry.value if entry else FetchedQueueDetails()
 

@@ -27,7 +27,7 @@ from dashboard.common.queues.definition import build_definition_rows
 from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
-from dashboard.core.batch import share_results_within_request
+from dashboard.core.batch import get_batch_time_ms, share_results_within_request
 from dashboard.core.in_place import allow_prefetch, get_dialog_parent_url
 from dashboard.queues.queries.charts import (
     CHART_KEYS,
@@ -57,7 +57,7 @@ from dashboard.timeline.views.timeline import build_activity_context
 @share_results_within_request()
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue's Overview tab. Consumers and bindings are loaded in a second request, to keep the page fast."""
-    rights, now_ms, zone = get_request_rights(request), clock.now_ms(), timezone.get_current_timezone()
+    rights, now_ms, zone = get_request_rights(request), get_batch_time_ms(), timezone.get_current_timezone()
     queue = _find_requested_queue(request, broker_id, now_ms)
     if queue is None:
         return _render_queue_not_found_page(request, broker_id)

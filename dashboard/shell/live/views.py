@@ -129,7 +129,8 @@ def build_permission_cache_key(rights: Rights, zone: dt.tzinfo) -> Hashable:
 
 def compute_view(topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo, batch: Batch) -> View:
     """Compute the live data for a topic in the user's time zone. Raises SubscriptionRefused."""
-    with timezone.override(zone), batch.share_query_results(build_permission_cache_key(rights, zone)):
+    audience = build_permission_cache_key(rights, zone)
+    with timezone.override(zone), batch.cache_check.activate(), batch.share_query_results(audience):
         return TOPICS[topic].view(rights, params, zone, batch.now_ms)
 
 

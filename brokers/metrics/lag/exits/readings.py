@@ -19,8 +19,9 @@ from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, 
 from brokers.metrics.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.current import find_common_indexes
+from brokers.metrics.series.index import SnapshotRow, load_history_index
 from brokers.metrics.series.metrics import DISCARDED, HAS_TAP_QUEUE, STOCKS, Kind
-from brokers.metrics.series.models import Snapshot as StoredSnapshot
+from brokers.metrics.series.snapshots import iter_payloads
 
 logger = logging.getLogger(__name__)
 
@@ -104,27 +105,28 @@ def is_reading_due(readings: Sequence[Reading], at_ms: int) -> bool:
 
 def load_readings(broker_id: int, until_ms: int) -> list[Reading]:
     """Return the stored readings up to a time, oldest first. Each process decodes a snapshot only once."""
-    rows = StoredSnapshot.objects.filter(broker_id=broker_id, at_ms__gte=until_ms - KEEP_MS, at_ms__lte=until_ms)
     first_ms = -(-(until_ms - KEEP_MS) // STEP_MS) * STEP_MS
+    rows = [row for row in load_history_index(broker_id).snapshots if first_ms <= row.at_ms <= until_ms]
     cached, kept = _cache.get(broker_id, {}), {}
     readings: list[Reading] = []
-    for key in rows.order_by("id").values_list("id", "at_ms"):
-        if key[1] >= first_ms and is_reading_due(readings, key[1]):
-            reading = kept[key] = cached[key] if key in cached else _load_reading(key[0])
+    for row in rows:
+        if is_reading_due(readings, row.at_ms):
+            key = row.id, row.at_ms
+            reading = kept[key] = cached[key] if key in cached else _load_reading(row)
             if reading is not None:
                 readings.append(reading)
     _cache[broker_id] = kept
     return readings
 
 
-def _load_reading(snapshot_id: int) -> Reading | None:
-    payload = StoredSnapshot.objects.filter(id=snapshot_id).values_list("payload", flat=True).first()
+def _load_reading(row: SnapshotRow) -> Reading | None:
+    payload = dict(iter_payloads([row])).get(row.id)
     if payload is None:
         return None
     try:
         return extract_reading(decode_snapshot(payload, {Kind.QUEUE, Kind.BROKER}, metrics=_DECODED_COLUMNS))
     except CorruptSnapshotError as error:
-        logger.warning("Message outcomes skip snapshot %s, which can't be read: %s", snapshot_id, error)
+        logger.warning("Message outcomes skip snapshot %s, which can't be read: %s", row.id, error)
         return None
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.metrics.series import compact, history, merge, spans, upkeep
+from brokers.metrics.series import compact, history, merge, snapshots, spans, upkeep
+from brokers.metrics.series.index import SpanRow
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Block
@@ -38,19 +39,15 @@ def read_depths(written: Written) -> list[float]:
 
 
 def merge_after_next_listing(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
-    list_spans = spans.list_history_periods
-
-    def list_then_merge(
-        broker_id: int, start_ms: int, end_ms: int, wanted: tuple[Level, ...]
-    ) -> list[HistoryPeriodRow]:
-        listed = list_spans(broker_id, start_ms, end_ms, wanted)
-        if listed:
-            monkeypatch.undo()
-            merge.merge_raw_history_windows(written.broker.id, BEGIN, END)
+    def list_then_merge(rows: list[tuple[Level, SpanRow]]) -> list[HistoryPeriodRow]:
+        monkeypatch.undo()
+        listed = spans.load_sample_times(rows)
+        merge.merge_raw_history_windows(written.broker.id, BEGIN, END)
+        snapshots.clear_table_cache()
         return listed
 
-    monkeypatch.setattr(history, "list_history_periods", list_then_merge)
-    monkeypatch.setattr(spans, "list_history_periods", list_then_merge)
+    monkeypatch.setattr(history, "load_sample_times", list_then_merge)
+    monkeypatch.setattr(spans, "load_sample_times", list_then_merge)
 
 
 def test_reading_history_is_correct_during_a_concurrent_merge(

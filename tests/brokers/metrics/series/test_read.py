@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from brokers.metrics.series import snapshots, store
 from brokers.metrics.series.codec import Snapshot, Table
+from brokers.metrics.series.index import load_history_index
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot as StoredSnapshot
 from brokers.metrics.series.rates import MIN_RATE_SPAN_MS, compute_rates
@@ -149,7 +150,7 @@ def test_table_cache_levels_off() -> None:
     sizes = []
     for minute in range(0, 120, 10):
         at_ms = write(broker, minute * 60, {0: {"ready": 1}}).at_ms
-        rows = snapshots.list_snapshot_rows(broker.id, at_ms, at_ms)
+        rows = load_history_index(broker.id).list_snapshots(at_ms, at_ms)
         assert list(snapshots.iter_snapshot_metrics(rows, Kind.QUEUE, ["ready"]))
         sizes.append(len(snapshots._cache))
     assert sizes == [1, 2, 3, *[4] * 9]

@@ -10,6 +10,7 @@ from django.conf import LazySettings
 
 from brokers.metrics.series import retention, upkeep
 from brokers.metrics.series.compact import CompactableSnapshots
+from brokers.metrics.series.index import SnapshotRow
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Span
@@ -24,7 +25,6 @@ from brokers.metrics.series.retention import (
     measure_disk_usage,
     set_retention,
 )
-from brokers.metrics.series.snapshots import SnapshotRow
 from brokers.metrics.series.spans import HistoryPeriodRow
 from tests.brokers.metrics.series.histories import BEGIN, Written, walk
 from tests.support.builders import make_broker

@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 
 from brokers.metrics.series.codec import PackedTable
 from brokers.metrics.series.history_segment import HistorySegment, build_snapshot_times
+from brokers.metrics.series.index import SnapshotRow
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.samples import FIELDS, aggregate_samples, find_interval_start_indexes
-from brokers.metrics.series.snapshots import SnapshotRow
 from tests.brokers.metrics.series.histories import BEGIN
 from tests.support.examples import scale_examples
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from brokers.core import by_broker
-from brokers.metrics.series import blocks, codec, spans, upkeep
+from brokers.metrics.series import blocks, codec, snapshots, upkeep
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table
 from brokers.metrics.series.columns import CorruptBlockError
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
@@ -63,7 +63,7 @@ def test_corrupt_timestamps_are_read_as_a_gap(written: Written, level: Level, ti
     whole = read_all(written)
     first = Span.objects.filter(level=int(level)).order_by("start_ms").values_list("id", flat=True)[0]
     Span.objects.filter(id=first).update(ticks=ticks)
-    spans.decode_and_cache_sample_times.cache_clear()
+    snapshots.clear_table_cache()
     left = read_all(written)
     assert any(0 < some < all_ for some, all_ in zip(left, whole, strict=True))
     # Later upkeep isn't blocked by the corrupt span.

@@ -11,6 +11,7 @@ from django.db import close_old_connections, connection
 from brokers.core import leases
 from brokers.core.clock import now_ms
 from brokers.metrics.series import rollup, snapshots, spans, upkeep
+from brokers.metrics.series.index import HistoryIndex, load_history_index
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Span, Upkeep
@@ -124,16 +125,15 @@ def test_top_queues_are_correct_during_concurrent_compaction(written: Written, m
 def _compact_amid_the_next_read(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
     # Cached snapshots would not be read again.
     snapshots.clear_table_cache()
-    plain = spans.list_history_periods
     moved: Iterator[int] = iter([1])
 
-    def spans_between(*arguments: object, **more: object) -> list[spans.HistoryPeriodRow]:
-        found = plain(*arguments, **more)  # type: ignore[arg-type]
+    def list_then_compact(broker_id: int) -> HistoryIndex:
+        found = load_history_index(broker_id)
         for _ in moved:
             upkeep.maintain_history(written.broker.id, seconds=600)
         return found
 
-    monkeypatch.setattr("brokers.metrics.series.history.list_history_periods", spans_between)
+    monkeypatch.setattr("brokers.metrics.series.history.load_history_index", list_then_compact)
 
 
 def test_rollups_are_complete_after_a_conflict_with_another_process(monkeypatch: pytest.MonkeyPatch) -> None:
