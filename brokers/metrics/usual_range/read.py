@@ -32,6 +32,8 @@ Slots = NDArray[np.uint32]
 # Earlier weeks don't change, so ranges are computed and cached for whole hours.
 # A backtest's period is not cached: 30 days of 10,000 queues would take 1 GB.
 _LONGEST_CACHED_MS = 12 * HOUR_MS
+# A queue's page needs all of these, and one read is cheaper than three.
+_QUEUE_PAGE_METRICS = ("ready", "time_lag", "publish_rate")
 # Objects × steps that are computed at once.
 _MAX_CELLS = 100_000
 
@@ -111,7 +113,9 @@ def get_usual_ranges_for_one_object(
     broker_id: int, kind: Kind, slot: int, names: tuple[str, ...], start_ms: int, end_ms: int
 ) -> dict[str, UsualRange]:
     """Return the usual range of each of an object's metrics, keyed by metric name. Results are cached."""
-    return _single_objects[broker_id](kind, (slot,), names, *_expand_to_whole_hours(start_ms, end_ms))
+    read = _QUEUE_PAGE_METRICS if kind is Kind.QUEUE and {*names} <= {*_QUEUE_PAGE_METRICS} else names
+    ranges = _single_objects[broker_id](kind, (slot,), read, *_expand_to_whole_hours(start_ms, end_ms))
+    return {name: ranges[name] for name in names}
 
 
 @dataclass(slots=True)

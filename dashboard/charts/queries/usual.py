@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.core.clock import DAY_MS, WEEK_MS
+from brokers.core.clock import DAY_MS, HOUR_MS, WEEK_MS
 from brokers.core.text import formats
 from brokers.metrics.usual_range.method import UsualRange
 from brokers.metrics.usual_range.read import get_usual_ranges_for_one_object
@@ -75,8 +75,9 @@ def _get_usual_range(subject: ChartTarget, figure: ChartDefinition, window: Wind
 
 def build_usual_range_captions(subject: ChartTarget, now_ms: int) -> dict[str, str]:
     """Return a caption such as `Usually 1,000–4,000` for each metric that has a usual range."""
+    # The same period as a default chart, so that both share one read.
     ranges = get_usual_ranges_for_one_object(
-        subject.broker_id, subject.kind, subject.slots[0], subject.metrics, now_ms, now_ms
+        subject.broker_id, subject.kind, subject.slots[0], subject.metrics, now_ms - HOUR_MS, now_ms
     )
     bounds = {
         name: usual.get_bounds_at(np.array([now_ms])) for name, usual in ranges.items() if np.count_nonzero(usual.weeks)

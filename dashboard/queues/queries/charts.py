@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 import msgspec
 from django.urls import reverse
+from django.utils import timezone
 
 from brokers.metrics.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
@@ -18,7 +19,7 @@ from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import ChartPoints
 from dashboard.core.time_range.window import parse_window
-from dashboard.queues.queries.status import QueueStatus
+from dashboard.queues.queries.page import QueuePage
 from dashboard.queues.queries.threshold_lines import add_threshold_lines, list_firing_alerts
 
 # Maps the values of the `chart` parameter to chart keys.
@@ -48,23 +49,27 @@ def select_queue_charts(queue: VisibleQueue, params: Mapping[str, str]) -> tuple
     return tuple(figure for figure in figures if figure.key == CHART_KEYS.get(params["chart"], "waiting"))
 
 
+def list_stacked_charts(queue: VisibleQueue) -> tuple[ChartDefinition, ...]:
+    # A stream's consumers can't reject messages.
+    return tuple(
+        one for one in select_queue_charts(queue, {}) if one.key != "failures" or queue.detail.type != "stream"
+    )
+
+
 def build_queue_charts(
-    queue: VisibleQueue, status: QueueStatus, params: Mapping[str, str], now_ms: int, zone: str
+    page: QueuePage, figures: tuple[ChartDefinition, ...], params: Mapping[str, str], now_ms: int
 ) -> Charts:
-    """Return the queue's charts. Only the first has its points, and the browser fetches the others' points."""
-    broker_id = queue.facts.id
-    figures = select_queue_charts(queue, {})
+    """Return these charts of the queue, with their points."""
+    queue, broker_id = page.queue, page.facts.id
     target = build_queue_chart_target(queue, figures)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
     query = urlencode({"vhost": queue.vhost, "name": queue.name})
     points_url, charts_url = f"{reverse('pages:queue_points', args=[broker_id])}?{query}", reverse("pages:charts")
-    cadence_ms, first = int(queue.facts.cadence_s * 1000), figures[:1]
-    points, window, says = read_chart_points(build_queue_chart_target(queue, first), first, window, cadence_ms)
-    alerts = list_firing_alerts(queue, status)
+    cadence_ms = int(queue.facts.cadence_s * 1000)
+    points, window, says = read_chart_points(target, figures, window, cadence_ms)
+    alerts = list_firing_alerts(queue, page.status)
     cards = {}
     for figure in figures:
-        if figure.key == "failures" and queue.detail.type == "stream":
-            continue  # A stream's consumers can't reject messages.
         series = tuple(ChartSeries(name, Kind.QUEUE, broker_id, queue.vhost, queue.name) for name in figure.metrics)
         usual = build_usual_range_legend(target, figure, window)
         cards[figure.key] = ChartCard(
@@ -73,12 +78,12 @@ def build_queue_charts(
             points=points.get(figure.key),
             window=window,
             points_url=points_url,
-            zone=zone,
+            zone=timezone.get_current_timezone_name(),
             cadence_ms=cadence_ms,
             says=says,
             explore_url=f"{charts_url}?{ChartUrl(series, usual=bool(figure.usual)).query(window.query)}",
             # One note about missing history is enough.
-            usual=usual if usual and (usual.available or figure in first) else None,
+            usual=usual if usual and (usual.available or figure.key == "waiting") else None,
         )
     return Charts(cards=cards, window=window, points_url=points_url)
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import datetime as dt
 import math
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 
 import numpy as np
 
 from brokers.core.text import formats
 from brokers.findings.health.queue_capacity import find_reached_length_limit
 from brokers.findings.health.text.overflow import describe_full_queue
+from brokers.findings.health.text.work import describe_work, get_queue_work
 from brokers.metrics.collected import get_value_with_collected
 from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
@@ -40,7 +41,7 @@ from dashboard.queues.queries.status import QueueStatus, build_queue_status
 from dashboard.timeline.queries import Event
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class QueuePage:
     """The data for the queue page. Times are in the user's time zone."""
 
@@ -78,6 +79,11 @@ class QueuePage:
         every = build_setting_rows(self.queue.detail, self.facts.version.split(" ")[0])
         return [setting for setting in every if not setting.is_default]
 
+    @cached_property
+    def work(self) -> tuple[str, str]:
+        """The queue's work pattern, and how Warren knows it."""
+        return describe_work(get_queue_work(self.facts.snapshot, self.queue.slot))
+
     @property
     def outcome_labels(self) -> dict[str, str]:
         """The rows of the Message outcomes card. Messages don't leave a stream, so it has none."""
@@ -88,8 +94,9 @@ class QueuePage:
         """Whether the queue's metrics are out of date."""
         return self.queue.stale
 
-    def build_live_view(self, points: dict[str, ChartPoints]) -> View:
-        return View(cells=self.cells, charts=points, at_ms=self.facts.at_ms or 0, shape=self.static_content_hash)
+    def build_live_view(self, points: dict[str, ChartPoints], markers: tuple[Event, ...]) -> View:
+        cells = self.cells | build_marker_version_cells(markers)
+        return View(cells=cells, charts=points, at_ms=self.facts.at_ms or 0, shape=self.static_content_hash)
 
     @property
     def static_content_hash(self) -> str:
@@ -113,19 +120,15 @@ class QueuePage:
 
 
 def build_queue_page(
-    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Event, ...] | None = None
+    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, *, only_first_screen: bool = False
 ) -> QueuePage:
-    """Build the data for a queue's page. A live update passes the charts' markers as `marked`."""
+    """Build the data for a queue's page. The first screen lacks the message outcomes and the footer's evidence."""
     facts = queue.facts
     gone = queue.gone_ms is not None
     anchor = facts.at_ms if facts.at_ms and not facts.has_fresh_data else now_ms
     hour = read_chart_series(
         ChartTarget(facts.id, Kind.QUEUE, (queue.slot,), metric_tiles.STRIP_METRICS),
         _build_recent_time_window(anchor, metric_tiles.STRIP_MS, metric_tiles.STRIP_STEP_MS),
-    )
-    lately = read_chart_series(
-        ChartTarget(facts.id, Kind.QUEUE, (queue.slot,), queue_state.EVIDENCE_METRICS),
-        _build_recent_time_window(anchor, queue_state.EVIDENCE_MS, 1_000),
     )
     figures = read_current_metrics(queue, metric_tiles.METRICS)
     around = QueueContext(
@@ -138,25 +141,23 @@ def build_queue_page(
         full=_describe_overflow(queue, figures),
         failure=queue.verdicts.describe(facts.snapshot, queue.slot),
         no_figures=figures.no_figures,
-        lasts=_format_state_start_time(queue, figures, zone, now_ms),
         is_new=queue.is_new,
         is_purged=queue.is_purged,
         collected=figures.now["collected"],
     )
-    times = lately.times_ms[~np.isnan(lately.values["ready"])]
-    begun = formats.format_time_with_seconds(int(times[0]), zone) if len(times) else ""
     state = _determine_state_and_its_metrics(queue, figures)
-    polls = queue_state.count_recent_polls(lately, begun)
+    polls = queue_state.PollCounts(0, 0) if only_first_screen else _count_recent_polls(queue, anchor, zone)
     standing = queue_state.summarize_queue_state(queue.detail, around, state, polls)
     at = f"As of {formats.format_time_with_seconds(facts.at_ms, zone)}" if queue.stale and facts.at_ms else ""
     status = build_queue_status(rights, queue, standing, now_ms)
-    if any(line.since for line in status.lines):
-        # A problem can begin later than its queue's state, and two start times would contradict each other.
-        standing = queue_state.summarize_queue_state(queue.detail, replace(around, lasts=""), state, polls)
+    # A problem can begin later than its queue's state, and two start times would contradict each other.
+    needs_start_time = not only_first_screen and not any(line.since for line in status.lines)
+    if needs_start_time and (lasts := _format_start_time(queue, figures, zone, now_ms)):
+        standing = queue_state.summarize_queue_state(queue.detail, replace(around, lasts=lasts), state, polls)
     targets = find_dead_letter_queues(queue)
     cells: Cells = {
         **status.cells,
-        **build_outcome_cells(queue, figures),
+        **({} if only_first_screen else build_outcome_cells(queue, figures)),
         **_build_dead_letter_count_tile(queue, targets),
         **_build_collected_tile(queue),
         **metric_tiles.build_metric_tile_values(
@@ -182,8 +183,6 @@ def build_queue_page(
     if queue.detail.dead_letters_of:
         # RabbitMQ doesn't count dead letters as published, so a growing dead-letter queue shows 0/s.
         cells[f"{queue.key}.publish.detail"] = Cell(text="Excludes dead letters")
-    if marked is not None:
-        cells |= build_marker_version_cells(marked)
     return QueuePage(
         queue=queue,
         standing=standing,
@@ -194,6 +193,16 @@ def build_queue_page(
         cells=cells,
         thresholds=list_queue_thresholds(rights, queue, now_ms),
     )
+
+
+def _count_recent_polls(queue: VisibleQueue, end_ms: int, zone: dt.tzinfo) -> queue_state.PollCounts:
+    lately = read_chart_series(
+        ChartTarget(queue.facts.id, Kind.QUEUE, (queue.slot,), queue_state.EVIDENCE_METRICS),
+        _build_recent_time_window(end_ms, queue_state.EVIDENCE_MS, 1_000),
+    )
+    times = lately.times_ms[~np.isnan(lately.values["ready"])]
+    since = formats.format_time_with_seconds(int(times[0]), zone) if len(times) else ""
+    return queue_state.count_recent_polls(lately, since)
 
 
 def _build_usual_range_captions(queue: VisibleQueue, now_ms: int) -> Cells:
@@ -243,7 +252,7 @@ def _describe_overflow(queue: VisibleQueue, figures: CurrentMetrics) -> str:
     return describe_full_queue(find_reached_length_limit(queue.detail, now["ready"], now["message_bytes"]))
 
 
-def _format_state_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo, now_ms: int) -> str:
+def _format_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo, now_ms: int) -> str:
     if queue.stale or queue.is_stalled_by_warren:
         return ""
     start = find_when_queues_entered_states(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(

@@ -9,7 +9,6 @@ from django.http import HttpRequest
 from django.utils import timezone
 
 from brokers.core import clock
-from brokers.findings.health.text.work import describe_work, get_queue_work
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.operation_permissions import list_allowed_operations
@@ -29,7 +28,8 @@ def build_header_context(
 
     If the caller already has a `QueuePage`, it can pass it as `page` to avoid building it again.
     """
-    page = page or build_queue_page(get_request_rights(request), queue, timezone.get_current_timezone(), clock.now_ms())
+    rights, zone = get_request_rights(request), timezone.get_current_timezone()
+    page = page or build_queue_page(rights, queue, zone, clock.now_ms(), only_first_screen=True)
     owners = load_owners()
     header = {
         "queue": queue,
@@ -39,7 +39,6 @@ def build_header_context(
         "ownership": owners.get_queue_ownership(
             Broker(pk=queue.facts.id, name=queue.facts.name), queue.vhost, queue.name
         ),
-        "work": describe_work(get_queue_work(queue.facts.snapshot, queue.slot)),
         "has_teams": bool(owners.teams),
         "can": get_allowed_actions(request, queue),
     }

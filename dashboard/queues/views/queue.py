@@ -7,7 +7,7 @@ from http import HTTPStatus
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, JsonResponse
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_safe
@@ -18,6 +18,7 @@ from brokers.metrics.lag.state import ConsumerState
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.queries.cards import read_chart_points_for_window
 from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
@@ -28,11 +29,12 @@ from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
 from dashboard.core.batch import get_batch_time_ms, share_results_within_request
-from dashboard.core.in_place import allow_prefetch, get_dialog_parent_url
+from dashboard.core.in_place import REFRESH_HEADER, allow_prefetch, get_dialog_parent_url
 from dashboard.queues.queries.charts import (
     CHART_KEYS,
     build_queue_chart_target,
     build_queue_charts,
+    list_stacked_charts,
     select_queue_charts,
 )
 from dashboard.queues.queries.dead_letter_queues import find_dead_letter_queues
@@ -56,9 +58,8 @@ from dashboard.timeline.views.timeline import build_activity_context
 @require_safe
 @share_results_within_request()
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show a queue's Overview tab. Consumers and bindings are loaded in a second request, to keep the page fast."""
-    rights, now_ms, zone = get_request_rights(request), get_batch_time_ms(), timezone.get_current_timezone()
-    queue = _find_requested_queue(request, broker_id, now_ms)
+    """Show a queue's Overview tab. What is below the first screen loads afterward, unless the page is refreshing."""
+    queue = _find_requested_queue(request, broker_id, get_batch_time_ms())
     if queue is None:
         return _render_queue_not_found_page(request, broker_id)
     if not queue.stale and (
@@ -66,22 +67,44 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     ):
         # As an exception, fetch the details now, so that the status list can name the stuck consumers.
         fetch_queue_details(queue)
-    params = request.GET.dict()
-    page = build_queue_page(rights, queue, zone, now_ms)
-    charts = build_queue_charts(queue, page.status, params, now_ms, timezone.get_current_timezone_name())
-    place = {"broker": broker_id, "vhost": queue.vhost, "name": queue.name}
+    requested_chart = CHART_KEYS.get(request.GET.get("chart", ""), "")
+    is_whole = bool(requested_chart) or REFRESH_HEADER in request.headers
+    figures = list_stacked_charts(queue)
     context = {
+        **_build_overview_context(request, queue, figures if is_whole else figures[:1], only_first_screen=not is_whole),
+        "requested_chart": requested_chart,
+        "asked": None,
+        "readers": _fetch_stream_consumer_table(queue),
+    }
+    if not is_whole:
+        rest_url = f"{reverse('pages:queue_rest', args=[broker_id])}?{request.GET.urlencode()}"
+        context |= {"deferred_charts": figures[1:], "rest_url": rest_url}
+    return render(request, "queues/page.html", context)
+
+
+@require_safe
+@share_results_within_request()
+def queue_rest_fragment(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Return the Overview tab's other charts, details and message outcomes."""
+    queue = _get_queue_or_404(request, broker_id)
+    context = _build_overview_context(request, queue, list_stacked_charts(queue)[1:], only_first_screen=False)
+    return render(request, "queues/rest.html", context | {"asked": None})
+
+
+def _build_overview_context(
+    request: HttpRequest, queue: VisibleQueue, figures: tuple[ChartDefinition, ...], *, only_first_screen: bool
+) -> dict[str, object]:
+    rights, zone, now_ms = get_request_rights(request), timezone.get_current_timezone(), get_batch_time_ms()
+    page = build_queue_page(rights, queue, zone, now_ms, only_first_screen=only_first_screen)
+    charts = build_queue_charts(page, figures, request.GET.dict(), now_ms)
+    return {
         **_build_base_context(request, queue),
         **build_header_context(request, queue, "overview", page),
         "page": page,
         "live": page.cells,
-        "params": {**place, "range": charts.window.range},
+        "params": {"broker": queue.facts.id, "vhost": queue.vhost, "name": queue.name, "range": charts.window.range},
         "charts": charts,
-        "requested_chart": CHART_KEYS.get(params.get("chart", ""), ""),
-        "asked": None,
-        "readers": _fetch_stream_consumer_table(queue),
     }
-    return render(request, "queues/page.html", context)
 
 
 @require_safe
@@ -241,6 +264,7 @@ urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/queue/routing", queue_routing_tab, name="queue_routing"),
     path("brokers/<id:broker_id>/queue/settings", queue_settings_tab, name="queue_settings"),
     path("brokers/<id:broker_id>/queue/activity", queue_activity_tab, name="queue_activity"),
+    path("brokers/<id:broker_id>/queue/rest", queue_rest_fragment, name="queue_rest"),
     path("brokers/<id:broker_id>/queue/asked", queue_details_fragment, name="queue_asked"),
     path("brokers/<id:broker_id>/queue/close-connection", close_consumer_connection, name="queue_close_connection"),
     path("brokers/<id:broker_id>/queue/points", queue_points_json, name="queue_points"),

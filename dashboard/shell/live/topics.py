@@ -181,9 +181,8 @@ def _build_queue_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: i
     marks = run_query_or_reuse_stale_result(
         ("markers", target), timezone.override(zone)(lambda: list_chart_markers(rights, [target]))
     )
-    return build_queue_page(rights, queue, zone, now_ms, marks).build_live_view(
-        read_live_queue_chart_points(queue, {"range": span, "chart": chart}, now_ms)
-    )
+    points = read_live_queue_chart_points(queue, {"range": span, "chart": chart}, now_ms)
+    return build_queue_page(rights, queue, zone, now_ms).build_live_view(points, marks)
 
 
 def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:

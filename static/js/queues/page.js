@@ -1,13 +1,43 @@
-// Reloads a queue's consumers and bindings: every 15 s while the page is visible, and whenever the page is redrawn.
+// Loads what is below a queue's first screen. Then reloads its consumers and bindings: every 15 s while the page is
+// visible, and whenever the page is redrawn.
 
+import { merge } from "../core/merge.js";
 import { onPage } from "../core/page.js";
+import { showLatestCells } from "../shell/live/live.js";
 
-function keepCurrent(section, signal) {
+const waitForPaint = () => new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
+
+/** Replace the placeholders, unless a refresh has done that meanwhile. */
+async function loadRest(url, signal) {
+  if (!document.hidden) await waitForPaint();
+  const response = await fetch(url, { headers: { "HX-Request": "true" }, signal, cache: "no-store" });
+  if (!response.ok) throw new Error(`${response.status}`);
+  const { body } = new DOMParser().parseFromString(await response.text(), "text/html");
+  signal.throwIfAborted();
+  for (const element of body.querySelectorAll("noscript")) element.remove();
+  for (const part of [...body.children]) {
+    const placeholder = document.querySelector(`[data-deferred][data-key="${part.dataset.key}"]`);
+    if (placeholder) merge(placeholder, part);
+  }
+  showLatestCells();
+}
+
+async function keepCurrent(section, signal) {
   const reload = () => globalThis.htmx?.trigger(section, "warren:ask");
   const timer = setInterval(() => document.hidden || reload(), Number(section.dataset.askEvery) * 1000);
   signal.addEventListener("abort", () => clearInterval(timer));
   // refresh.js sends this event when it redraws the page because the queue’s status has changed.
   document.addEventListener("htmx:load", (event) => event.target.id === "main" && reload(), { signal });
+  const url = document.querySelector('[data-deferred][data-key="side"]')?.dataset.deferred;
+  try {
+    await (url ? loadRest(url, signal) : waitForPaint());
+  } catch {
+    // A refresh fetches the whole page, retries, and shows if it keeps failing.
+    if (!signal.aborted) document.dispatchEvent(new Event("warren:refresh"));
+    return;
+  }
+  // The bindings are part of the details, so they come last.
+  reload();
 }
 
 onPage((signal) => {

@@ -371,13 +371,16 @@ function handlePageRefresh() {
     if (lostAt && subscription.health.isWaiting) subscription.view = emptyView();
   }
   syncSubscriptions();
-  for (const subscription of subscriptions.values()) {
-    showCells(subscription.view.cells);
-    showOrder(subscription);
-  }
+  showLatestCells();
+  for (const subscription of subscriptions.values()) showOrder(subscription);
   const { now } = document.getElementById("main").dataset;
   if (lostAt && now) setClock(Number(now));
   showStatus();
+}
+
+/** Update markup that was rendered before the latest frames. */
+export function showLatestCells() {
+  for (const { view } of subscriptions.values()) showCells(view.cells);
 }
 
 // Browser events
