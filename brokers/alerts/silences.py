@@ -14,6 +14,7 @@ from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import RANKS
+from brokers.core.versions import Version
 from brokers.findings.faults import RENAMED_LOSSES, ProblemIdentity
 from brokers.findings.models import DetectorRecord
 from brokers.metrics.series.work_queues import WorkQueueLookup
@@ -23,6 +24,8 @@ _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS
 # Without an upper bound, SQLite scans the table instead of combining two indexes.
 _LATEST_MS = 2**62
+_LAST_END = Version(Silence, "MAX(ends_ms)")
+_LAST_RENEWAL = Version(Silence, "MAX(renews_ms)")
 
 
 class SilenceError(Exception):
@@ -128,6 +131,8 @@ def select_unended_silences(now: int) -> QuerySet[Silence]:
 
 def list_unended_silences(now: int) -> list[Silence]:
     """Return the active and scheduled silences. A weekly one has its current or next period, even if none is stored."""
+    if (_LAST_END.read() or 0) <= now and _LAST_RENEWAL.read() is None:
+        return []
     silences = list(select_unended_silences(now))
     for silence in silences:
         if silence.ends_ms <= now and (hours := get_weekly_hours(silence)):

@@ -16,6 +16,7 @@ from brokers.alerts.occurrences import build_problem_identity, get_problem_code_
 from brokers.core import clock
 from brokers.core.large_tables import iter_in_pages
 from brokers.core.nul_characters import replace_nul_characters
+from brokers.core.versions import Version
 from brokers.findings.faults import (
     ProblemIdentity,
     build_problem_code_for_permission_issue,
@@ -28,6 +29,7 @@ from brokers.problems.detection.registry import get_detectors, list_detectors
 from brokers.problems.incidents.problem import AlertReport, StoredProblem
 from brokers.problems.incidents.substitutes import redact_broker_findings
 
+_ANY_OPEN_ALERT = Version(Alert, "1", where=f"broker_id = %s AND state IN {tuple(map(str, OPEN))} LIMIT 1")
 _ALERT_COLUMNS = "kind", "vhost", "object", "id", "rule_id", "slot", "state", "severity", "began_ms", "fired_ms"
 
 
@@ -92,6 +94,8 @@ def iter_open_alerts(
     visibility: Visibility, broker_id: int, selection: ProblemSelection
 ) -> Iterator[tuple[ProblemIdentity, AlertReport]]:
     """Yield the firing and pending alerts."""
+    if _ANY_OPEN_ALERT.read(broker_id) is None:
+        return
     alerts = Alert.objects.filter(broker_id=broker_id, state__in=OPEN)
     if selection.kind:
         alerts = alerts.filter(kind=selection.kind, **({"object": selection.name} if selection.name else {}))

@@ -235,15 +235,13 @@ def get_alert_weights(rows: QueueRows) -> Floats:
     return rows.get_or_compute_numeric_column("alerts", build_column)
 
 
-def load_worst_alert_severities(broker_ids: list[int], queue_name: str | None = None) -> dict[int, dict[int, int]]:
+def load_worst_alert_severities(broker_ids: list[int]) -> dict[int, dict[int, int]]:
     """Return the severity of each queue's worst firing alert, keyed by broker ID and queue ID.
 
     Silenced and suppressed alerts are included.
     """
     phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
     alerts = Alert.objects.filter(broker_id__in=broker_ids, kind=Kind.QUEUE.value, state__in=phases)
-    if queue_name is not None:
-        alerts = alerts.filter(object=queue_name)
     worst: dict[int, dict[int, int]] = {}
     for broker_id, slot, severity in alerts.values_list("broker_id", "slot", "severity"):
         by_slot = worst.setdefault(broker_id, {})

@@ -33,6 +33,8 @@ _NO_SLOT = 2**31 - 1
 _NEW_MS = 30_000
 # RabbitMQ updates a queue's metrics at this interval by default.
 _STATISTICS_MS = 5_000
+# Refused and failed actions count, because some stop halfway.
+_CHANGES = AuditEntry.objects.exclude(NO_CHANGE).only("at", "action", "outcome")
 # The metrics that a purge invalidates.
 _BACKLOG_METRICS = frozenset(
     {"ready", "message_bytes", "time_lag", "lag_source", "growth", "drain_time", "drain_time_recent", "consumer_state"}
@@ -194,9 +196,7 @@ def _find_last_audit_entry_for_vhost(broker_id: int, vhost: str) -> AuditEntry |
 
     Broker-wide actions count too, because they can affect any vhost.
     """
-    entries = AuditEntry.objects.filter(broker_id=broker_id, vhost__in=("", vhost))
-    # Refused and failed actions count, because some stop halfway.
-    return entries.exclude(NO_CHANGE).only("at", "action", "outcome").first()
+    return _CHANGES.filter(broker_id=broker_id, vhost__in=("", vhost)).first()
 
 
 def _find_deletion_time_ms(facts: VisibleBrokerState, row: KnownObject) -> int | None:

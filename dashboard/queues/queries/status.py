@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field, replace
 
 import numpy as np
@@ -11,7 +11,7 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.findings.health.problem import Code
 from brokers.messages.unacked import HOW_TO_FREE
-from brokers.problems.incidents.problem import ProblemStatus
+from brokers.problems.incidents.problem import Problem, ProblemStatus
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.badges import (
     BadgeInputs,
@@ -19,14 +19,13 @@ from dashboard.common.queues.badges import (
     classify_consumer_presence,
     flag_queues_with_old_backlog,
     get_severity_weight,
-    load_worst_alert_severities,
     select_badges,
 )
 from dashboard.common.queues.state_names import Badge, State
 from dashboard.common.queues.verdicts import FOUND_STATES
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
+from dashboard.problems.queries.open_problems import list_problems_for_object
 from dashboard.problems.queries.queue_rows import build_queue_rows, build_wider_loss_rows
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.queues.queries.consumer_rows import ConsumerRow, list_stuck_consumers
@@ -71,6 +70,7 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
         return _build_deleted_queue_status(rights, queue, plain, now_ms)
     if queue.is_purged:
         return QueueStatus((plain,), (_build_status_message_from_badge(plain),), {})
+    problems = list_problems_for_object(rights, queue.facts.id, "queue", queue.vhost, queue.name, now_ms)
     rows = build_queue_rows(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
     subscribed = (
         None if queue.stale else redact_queue_details_for_user(get_cached_queue_details(queue), queue).consumers
@@ -81,7 +81,7 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
     findings = queue.verdicts.findings.get(queue.slot, ())
     is_holding_expected = any(one.verdict and one.code in {Code.STALLED, Code.STUCK_CONSUMER} for one in findings)
     stuck = () if is_holding_expected else list_stuck_consumers(consumers)
-    concerns = _collect_badge_inputs(queue, len(stuck))
+    concerns = _collect_badge_inputs(queue, problems.all, len(stuck))
     badges = (*queue.verdict.badges, plain) if standing.state is None else select_badges(standing.state, concerns)
     is_stall_explained = standing.state is State.STALLED and (concerns.stuck > 0 or is_stranded)
     warren = [consumer for consumer in consumers if consumer.is_warren]
@@ -132,16 +132,13 @@ def _build_deleted_queue_status(rights: Rights, queue: VisibleQueue, badge: Badg
     return QueueStatus((badge,), lines, cells)
 
 
-def _collect_badge_inputs(queue: VisibleQueue, stuck_now: int) -> BadgeInputs:
+def _collect_badge_inputs(queue: VisibleQueue, problems: Iterable[Problem], stuck_now: int) -> BadgeInputs:
     attended = ConsumerPresence.SUBSCRIBED
     if queue.get_metric("consumers") == 0:
         [attended] = classify_consumer_presence(
             lambda name: np.array([queue.get_metric(name)]), np.array([queue.detail.type == "stream"])
         )
-    name = None if can_share_results_with_many_pages() else queue.name
-    alerts = run_query_once_per_batch(
-        ("alert weights", queue.facts.id, name), lambda: load_worst_alert_severities([queue.facts.id], name)
-    )
+    firing = [alert for problem in problems for alert in problem.alerts if not alert.is_pending]
     return BadgeInputs(
         is_behind=bool(
             flag_queues_with_old_backlog(
@@ -151,7 +148,7 @@ def _collect_badge_inputs(queue: VisibleQueue, stuck_now: int) -> BadgeInputs:
         growth=queue.get_metric("growth"),
         verdict=queue.verdict,
         stuck=stuck_now or queue.verdict.stuck,
-        alert=alerts.get(queue.facts.id, {}).get(queue.slot, 0),
+        alert=max((max(1, get_severity_weight(alert.severity)) for alert in firing), default=0),
         is_unchecked=queue.verdicts.is_unchecked,
         attendance=ConsumerPresence(int(attended)),
     )
