@@ -5,12 +5,11 @@ from __future__ import annotations
 from asgiref.sync import sync_to_async
 from django.core.handlers.asgi import ASGIHandler
 from django.core.signals import request_finished
-from django.db import connections
 from django.dispatch import receiver
 from django.http import HttpRequest
 from django.http.response import HttpResponseBase
 
-from dashboard.core.config.sqlite3.base import DatabaseWrapper
+from dashboard.core.config.reused_connections import release_connections
 
 
 class RequestHandler(ASGIHandler):
@@ -33,10 +32,4 @@ def _release_database_connections(**_: object) -> None:
 
     If left open until garbage collection, they could exhaust PostgreSQL's connection limit.
     """
-    for connection in connections.all(initialized_only=True):
-        if connection.in_atomic_block:
-            continue
-        if isinstance(connection, DatabaseWrapper):
-            connection.release()
-        else:
-            connection.close()
+    release_connections()

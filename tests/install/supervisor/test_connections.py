@@ -7,6 +7,7 @@ import sqlite3
 from collections.abc import Iterator
 from typing import Any
 
+import dj_database_url
 import pytest
 from asgiref.testing import ApplicationCommunicator
 from django.db import connection
@@ -14,8 +15,11 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from dashboard.asgi import application
-from dashboard.core.config.sqlite3.base import MAX_IDLE, DatabaseWrapper
+from dashboard.core.config.postgresql.base import DatabaseWrapper as PostgresWrapper
+from dashboard.core.config.reused_connections import MAX_IDLE
+from dashboard.core.config.sqlite3.base import DatabaseWrapper
 from tests.support.builders import make_user
+from tests.support.servers.postgres import make_cluster
 from tests.support.waiting import scale_timeout
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -100,3 +104,28 @@ def test_sqlite_connections_in_a_transaction_or_over_the_limit_are_closed(connec
     for raw in (in_transaction, extra):
         with pytest.raises(sqlite3.ProgrammingError, match="closed"):
             raw.execute("SELECT 1")
+
+
+@pytest.mark.gate
+def test_postgresql_connection_is_reused_until_it_breaks_or_is_old(clock):
+    cluster = make_cluster()
+    settings = connection.settings_dict | dj_database_url.parse(cluster.create_database(), conn_max_age=60)
+
+    def serve_request(sql="SELECT pg_backend_pid()"):
+        wrapper = PostgresWrapper(settings | {"OPTIONS": {}}, "request")
+        with wrapper.cursor() as cursor:
+            cursor.execute(sql)
+            [pid] = cursor.fetchone()
+        wrapper.release()
+        return pid
+
+    try:
+        pids = [serve_request(), serve_request()]
+        cluster.stop()
+        cluster.start()
+        pids.append(serve_request())
+        clock.advance(60)
+        pids += [serve_request(), serve_request("SELECT pg_backend_pid(); BEGIN"), serve_request()]
+    finally:
+        cluster.remove()
+    assert [pids.index(pid) for pid in pids] == [0, 0, 2, 3, 3, 5]

@@ -8,12 +8,13 @@ import socket
 import threading
 from collections.abc import Callable
 
-from django.db import DatabaseError, connection
+from django.db import DatabaseError
 
 from brokers.core import clock
 from brokers.core.older_releases import PROCESS_SUFFIX
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.models import ProcessKeys
+from dashboard.core.config.reused_connections import release_connections
 
 logger = logging.getLogger(__name__)
 
@@ -52,7 +53,7 @@ class KeyReporter(threading.Thread):
             # The health checks report an unavailable database.
             logger.debug("Could not record this process's key fingerprints: %s", error)
         finally:
-            connection.close()
+            release_connections()
 
 
 def find_running_process(matches: Callable[[list[str]], bool]) -> ProcessKeys | None:

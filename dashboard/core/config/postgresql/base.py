@@ -2,28 +2,42 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
+import psycopg
 from django.db.backends.postgresql import base
 from django.db.backends.utils import CursorWrapper
+from psycopg.pq import TransactionStatus
 
 from dashboard.core.config.postgresql import is_behind_connection_pooler
+from dashboard.core.config.reused_connections import ReusedConnections
 
 
-class DatabaseWrapper(base.DatabaseWrapper):
+class DatabaseWrapper(ReusedConnections, base.DatabaseWrapper):
     """A PostgreSQL backend that avoids server-side cursors when a connection pooler would break them.
 
     They only break outside transactions. Django's DISABLE_SERVER_SIDE_CURSORS would turn them off inside transactions
     too, where backups need them to stream large tables.
     """
 
-    # By host and port. The web process opens a connection per request, so the result outlives the connection.
+    # By host and port, so that the result outlives the connection.
     _pooled: ClassVar[dict[tuple[str, str], bool]] = {}
 
     def chunked_cursor(self) -> CursorWrapper:
         if self.in_atomic_block or not self._is_behind_pooler():
             return super().chunked_cursor()
         return self.cursor()
+
+    def is_responding(self, connection: Any) -> bool:
+        try:
+            connection.execute("")
+        except psycopg.Error:
+            return False
+        return True
+
+    def prepare_for_reuse(self) -> bool:
+        is_idle = self.connection.info.transaction_status == TransactionStatus.IDLE
+        return bool(is_idle and self.connection.autocommit)
 
     def _is_behind_pooler(self) -> bool:
         server = (self.settings_dict["HOST"], self.settings_dict["PORT"])
