@@ -10,6 +10,7 @@ import warnings
 from typing import Any
 
 from celery import Celery
+from celery.concurrency import ALIASES as POOL_ALIASES
 from celery.exceptions import SecurityWarning
 from celery.signals import beat_init, celeryd_init, task_postrun, worker_ready, worker_shutdown
 from django.conf import settings
@@ -29,6 +30,7 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 warnings.filterwarnings("ignore", category=SecurityWarning)
 
 TRANSPORT_ALIASES["filesystem"] = "dashboard.core.config.file_transport:Transport"
+POOL_ALIASES["threads"] = "dashboard.core.config.task_pool:TaskPool"
 
 app = Celery("warren")
 

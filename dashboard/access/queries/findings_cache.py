@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import weakref
 from collections.abc import Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from concurrent.futures import TimeoutError as NotYetError
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from brokers.access.analysis.all_findings import compute_all_security_findings, 
 from brokers.access.analysis.index import PermissionIndex
 from brokers.access.queue_findings import drop_covered_findings
 from brokers.core import clock
+from brokers.core.thread_pool import ThreadPool
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.queries.findings import split_open_and_accepted_findings
 from dashboard.access.queries.visible_permissions import VisibleAccess
@@ -24,7 +25,7 @@ class _Findings(NamedTuple):
 
 
 # One worker is enough, because the work is CPU-bound.
-_worker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="access-audit")
+_worker = ThreadPool(1, "access-audit")
 _cache: weakref.WeakKeyDictionary[PermissionIndex, Future[list[AccessFinding]]] = weakref.WeakKeyDictionary()
 _lock = threading.Lock()
 # Usage changes even if permissions don't. Usage findings are cached for 100 times their compute time, up to 5 min.

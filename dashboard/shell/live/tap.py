@@ -6,7 +6,6 @@ import asyncio
 import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TypeVar
 
@@ -14,6 +13,7 @@ from django.db import close_old_connections
 from django.http import Http404
 from django.utils import timezone
 
+from brokers.core.thread_pool import ThreadPool
 from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
@@ -29,7 +29,7 @@ _FRAME_INTERVAL_S = 0.2
 # After this time, a forgotten page no longer holds messages in the server's memory.
 _KEPT_S = 3600
 # All taps share one thread, so that they can't delay other live updates.
-_pool = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tap viewer")
+_pool = ThreadPool(1, "tap viewer")
 
 
 class SocketTap:

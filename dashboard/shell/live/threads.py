@@ -6,11 +6,11 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from django.db import close_old_connections
 
+from brokers.core.thread_pool import ThreadPool
 from dashboard.common.process_checks import liveness
 
 T = TypeVar("T")
@@ -18,7 +18,7 @@ T = TypeVar("T")
 # The GIL lets only one view compute at a time. The second thread runs while the first waits for a slow source.
 THREADS = 2
 LOOP_NAME = "live update"
-pool = ThreadPoolExecutor(max_workers=THREADS, thread_name_prefix="live")
+pool = ThreadPool(THREADS, "live")
 
 
 class Turns:
