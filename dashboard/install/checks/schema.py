@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import lru_cache
 
 from django.apps import apps
 from django.db import connection
@@ -25,10 +26,32 @@ _COLUMNS = {
             AND pg_table_is_visible(pg_class.oid) AND attnum > 0 AND NOT attisdropped
     """,
 }
+# Changes with any table or column. In PostgreSQL, `xmin` is the transaction that wrote a row, and IDs below 16384
+# belong to built-in tables.
+_SCHEMA_VERSION = {
+    "sqlite": "PRAGMA schema_version",
+    "postgresql": """
+        SELECT (SELECT SUM(xmin::text::bigint) FROM pg_class WHERE oid >= 16384),
+            (SELECT SUM(xmin::text::bigint) FROM pg_attribute WHERE attrelid >= 16384)
+    """,
+}
 
 
-def find_schema_conflicts() -> Iterator[str]:
-    """Describe each table or column that would fail this version's queries. Raises DatabaseError."""
+def find_schema_conflict() -> str:
+    """Describe a table or column that would fail this version's queries, or return "". Raises DatabaseError."""
+    with connection.cursor() as cursor:
+        cursor.execute(_SCHEMA_VERSION[connection.vendor])
+        version = connection.settings_dict["NAME"], *cursor.fetchone()
+    # A transaction that is rolled back frees its version for another change.
+    return next(_iter_conflicts(), "") if connection.in_atomic_block else _find_conflict_cached(version)
+
+
+@lru_cache(maxsize=1)
+def _find_conflict_cached(_version: tuple[object, ...]) -> str:
+    return next(_iter_conflicts(), "")
+
+
+def _iter_conflicts() -> Iterator[str]:
     tables: dict[str, dict[str, bool]] = defaultdict(dict)
     with connection.cursor() as cursor:
         cursor.execute(_COLUMNS[connection.vendor])

@@ -17,7 +17,7 @@ from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
 from dashboard.core.config.postgresql import is_behind_connection_pooler
-from dashboard.install.checks.schema import find_schema_conflicts
+from dashboard.install.checks.schema import find_schema_conflict
 from dashboard.install.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
 
 # The maximum clock skew. Each machine computes due times and ages with its own clock.
@@ -71,8 +71,8 @@ def check_migrations() -> Finding:
     named = describe_database_settings(connection.settings_dict)
     if not _migrated:
         return Finding("Migrations", f"Migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
-    # Never cached: another version can migrate or restore the database while this process is running.
-    if conflict := next(find_schema_conflicts(), None):
+    # Another version can migrate or restore the database while this process is running.
+    if conflict := find_schema_conflict():
         return Finding(
             "Migrations",
             f"This version of Warren can't use {named}: {conflict}.",
