@@ -5,7 +5,6 @@ The beat process never imports the task modules (see `dashboard.install.supervis
 
 from __future__ import annotations
 
-import datetime as dt
 import logging
 from typing import Any
 
@@ -21,66 +20,70 @@ django.setup()
 
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
 
-from brokers.jobs.periodic.runner import is_task_due  # noqa: E402 - as above
+from brokers.jobs.periodic.runner import find_idle_tasks, is_task_due  # noqa: E402 - as above
 
 logger = logging.getLogger(__name__)
 
 _TASKS = {task.name: task for task in TASKS}
-_CLEANUP_SPACING = dt.timedelta(seconds=7)
+# All intervals are multiples of this.
+_STEP_S = 0.5
+_CLEANUP_SPACING_S = 7
 # Late enough for the first polls and the first tracking of problems.
 _FIRST_HEARTBEAT_S = 20
 
 
 class Scheduler(beat.Scheduler):
-    """A Celery beat scheduler that keeps its schedule in memory only."""
-
-    _last_tick: dt.datetime | None = None
-
-    def adjust(self, n: float, drift: float = 0.0) -> float:
-        """Wake up on time. By default, Celery wakes up 10 ms early and busy-waits until the task is due."""
-        return n + drift
-
-    def schedules_equal(self, *_schedules: object, **_named: object) -> bool:
-        """The schedule never changes. By default, Celery compares all of its entries before and after each task."""
-        return True
+    """Wakes up twice a second, and checks all tasks together. Its schedule is in memory, on the monotonic clock."""
 
     def setup_schedule(self) -> None:
         super().setup_schedule()
-        self._start_schedule(self.app.now())
+        self._started_at = clock.monotonic()
+        self._due_steps = {name: round(delay_s / _STEP_S) for name, delay_s in list_first_delays().items()}
 
-    def _start_schedule(self, now: dt.datetime) -> None:
-        """Spread out the cleanups. Together, each would need its own thread and database connection."""
-        rare = [task.name for task in TASKS if (task.interval_s or 0) > LONGEST_BEAT_S]
-        for name, entry in self.schedule.items():
-            entry.last_run_at = now - _CLEANUP_SPACING * (rare.index(name) if name in rare else 0)
-        # A restart has already delayed the heartbeat.
-        if heartbeat := self.schedule.get(HEARTBEAT.name):
-            heartbeat.last_run_at = now - dt.timedelta(seconds=HEARTBEAT.beat_interval_s - _FIRST_HEARTBEAT_S)
-
-    def tick(self, *args: Any, **kwargs: Any) -> float:
-        """Start the schedule over if the clock was set back. Celery would wait until the clock has caught up."""
-        now = self.app.now()
-        if self._last_tick and now < self._last_tick:
-            self._start_schedule(now)
-            self.populate_heap()
-        self._last_tick = now
-        return super().tick(*args, **kwargs)
-
-    def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
-        """Send the entry's task, unless it has no work to do."""
+    def tick(self, *_args: Any, **_kwargs: Any) -> float:
+        """Send the tasks that are due, and return the seconds until the next step."""
         record_loop("beat")
-        task = _TASKS.get(entry.task or "")
-        if task is None or _should_send_task(task):
-            super().apply_entry(entry, producer=producer)
+        step = int((clock.monotonic() - self._started_at) / _STEP_S)
+        tasks = [_TASKS[name] for name, due in self._due_steps.items() if due <= step]
+        for task in tasks:
+            self._due_steps[task.name] = step + round(task.beat_interval_s / _STEP_S)
+        for task in _select_tasks_to_send(tasks):
+            self.apply_entry(self.schedule[task.name], producer=self.producer)
+            record_loop("beat")
+        return self._started_at + (step + 1) * _STEP_S - clock.monotonic()
 
 
-def _should_send_task(task: PeriodicTask) -> bool:
+def list_first_delays() -> dict[str, float]:
+    """Spread out the tasks. If they started together, each would need its own thread and database connection."""
+    delays = {task.name: task.beat_interval_s for task in TASKS if task.interval_s}
+    regular = [task for task in TASKS if 10 <= (task.interval_s or 0) <= LONGEST_BEAT_S]
+    for index, task in enumerate(regular):
+        delays[task.name] += index * _STEP_S
+    for index, task in enumerate(task for task in TASKS if (task.interval_s or 0) > LONGEST_BEAT_S):
+        delays[task.name] -= index * _CLEANUP_SPACING_S
+    # A restart has already delayed the heartbeat.
+    return delays | {HEARTBEAT.name: _FIRST_HEARTBEAT_S}
+
+
+def _select_tasks_to_send(tasks: list[PeriodicTask]) -> list[PeriodicTask]:
     """A due check only saves work. If the check fails, the task is sent anyway."""
     try:
         close_old_connections()
-        return is_task_due(task, clock.now_ms())
+        idle = {task.name for task in find_idle_tasks(tasks, clock.now_ms())}
     except DatabaseError as error:
         # The worker reports the database problem.
+        logger.debug("Could not check for due work: %s", error)
+        return tasks
+    except Exception:
+        logger.exception("The due checks failed.")
+        idle = set()
+    return [task for task in tasks if _should_send_task(task, is_idle=task.name in idle)]
+
+
+def _should_send_task(task: PeriodicTask, *, is_idle: bool) -> bool:
+    try:
+        return is_task_due(task, clock.now_ms(), is_idle=is_idle)
+    except DatabaseError as error:
         logger.debug("Could not check for due work: %s", error)
     except Exception:
         logger.exception("The due check of “%s” failed.", task.label)

@@ -6,7 +6,11 @@ This module runs inside Celery beat, so it keeps its imports to a minimum.
 from __future__ import annotations
 
 from brokers.alerts.models import Notification
+from brokers.core.due_queries import build_due_query
 from brokers.polling.models import PollState
+
+FAILING_BROKERS = build_due_query(PollState, "failures >= 2")
+WAITING_NOTIFICATIONS = build_due_query(Notification, "next_try_ms <= %(now)s")
 
 
 def list_unresponsive_broker_ids(_now_ms: int) -> list[int]:

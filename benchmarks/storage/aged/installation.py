@@ -27,6 +27,7 @@ from benchmarks.storage.aged.rows import Past
 from brokers.access.models import Plan, Trial
 from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.alerts.models import Channel, Rule
+from brokers.jobs.periodic.runner import find_idle_tasks
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.metrics.series.models import Snapshot
 from brokers.polling import tasks
@@ -123,6 +124,7 @@ class Installation:
     def run_task(self, name: str) -> None:
         """Run a task's due check, and then the task even if it isn't due."""
         task = next(task for task in TASKS if task.name == name)
+        find_idle_tasks([task], self._clock.now_ms)
         if task.is_due:
             import_string(task.is_due)(self._clock.now_ms)
         if task.brokers:

@@ -11,9 +11,11 @@ from django.db.models import Q, QuerySet
 
 from brokers.access.usage.models import UsageState
 from brokers.core import leases
+from brokers.core.due_queries import build_due_query
 
 LEASE_MS: Final = 45_000
 RETRY_MS: Final = 30_000
+ENABLED_LISTENERS: Final = build_due_query(UsageState, "listening")
 
 
 def find_listeners_to_start(now_ms: int) -> QuerySet[UsageState]:

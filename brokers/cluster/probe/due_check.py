@@ -8,8 +8,10 @@ from __future__ import annotations
 from django.db.models import Q, QuerySet
 
 from brokers.cluster.probe.models import ProbePlan
+from brokers.core.due_queries import build_due_query
 
 EVERY_MS = 60_000
+SCHEDULES = build_due_query(ProbePlan)
 
 
 def find_due_probe_schedules(now_ms: int) -> QuerySet[ProbePlan]:

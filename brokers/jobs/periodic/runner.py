@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 from django.utils.module_loading import import_string
 
 from brokers.core import clock
+from brokers.core.due_queries import find_queries_with_rows
 from brokers.jobs.periodic import status
 from brokers.jobs.periodic.parts import run_part, store_part_results
 from brokers.jobs.periodic.task import LONGEST_BEAT_S, PeriodicTask
@@ -20,12 +22,24 @@ _paused_until: dict[str, float] = {}
 _next_retry_at: dict[str, float] = {}
 
 
-def is_task_due(task: PeriodicTask, now_ms: int) -> bool:
-    """Return whether a task may have work to do. This costs a tenth as much as sending the task to a worker."""
+def find_idle_tasks(tasks: Sequence[PeriodicTask], now_ms: int) -> list[PeriodicTask]:
+    """Return the tasks whose `needs_rows` finds nothing, with one query."""
+    checked = [task for task in tasks if task.needs_rows]
+    found = find_queries_with_rows([import_string(task.needs_rows) for task in checked], now_ms)
+    return [task for task, has_rows in zip(checked, found, strict=True) if not has_rows]
+
+
+def is_task_due(task: PeriodicTask, now_ms: int, *, is_idle: bool | None = None) -> bool:
+    """Return whether a task may have work to do. This costs a tenth as much as sending the task to a worker.
+
+    Pass `is_idle` if `find_idle_tasks` has already checked the task.
+    """
     if task.interval_s and task.interval_s > LONGEST_BEAT_S:
         span_s = task.interval_s - LONGEST_BEAT_S / 2
         if status.has_succeeded_within(task.label, span_s * 1000, now_ms):
             return False
+    if find_idle_tasks([task], now_ms) if is_idle is None else is_idle:
+        return _needs_retry(task)
     check = task.is_due or task.brokers
     return not check or bool(import_string(check)(now_ms)) or _needs_retry(task)
 

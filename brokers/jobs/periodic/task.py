@@ -11,7 +11,7 @@ LONGEST_BEAT_S = 300.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeriodicTask:
-    """Functions are given as dotted paths, so that beat imports only the due checks."""
+    """Functions and queries are given as dotted paths, so that beat imports only the due checks."""
 
     # Celery's name for the task. Queued messages and earlier releases use it, so it never changes.
     name: str
@@ -23,6 +23,9 @@ class PeriodicTask:
     interval_s: float | None
     # After this time, a run counts as hung. The time spent in its parts counts toward their own limits instead.
     limit_s: float = 60
+    # An SQL query, which can use `%(now)s`. Without a row, the task has no work, and the two checks below are skipped.
+    # Beat runs the queries of all tasks as one.
+    needs_rows: str = ""
     # Takes the Unix time in milliseconds. Beat sends the task only if the result is true.
     is_due: str = ""
     # Takes the Unix time in milliseconds and returns broker IDs. `run` is called separately with each ID.
@@ -36,6 +39,10 @@ class PeriodicTask:
     queue: str = DEFAULT_QUEUE
     # Other names under which earlier releases send the task.
     aliases: tuple[str, ...] = ()
+
+    @property
+    def has_due_check(self) -> bool:
+        return bool(self.needs_rows or self.is_due or self.brokers)
 
     @property
     def beat_interval_s(self) -> float:

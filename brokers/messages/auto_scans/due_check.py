@@ -4,10 +4,16 @@ from __future__ import annotations
 
 from django.db.models import QuerySet
 
-from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.core.due_queries import build_due_query
+from brokers.messages.auto_scans.models import AutoScanRule, AutoScanSchedule, CollectedQueue, FollowMode
 
 # No pause is this long, unless the clock was set back.
 _LONGEST_PAUSE_MS = 300_000
+COLLECTED_QUEUES = build_due_query(CollectedQueue)
+_RESTING = build_due_query(
+    AutoScanSchedule, f"due_ms BETWEEN %(now)s + 1 AND %(now)s + {_LONGEST_PAUSE_MS}", "broker_id"
+)
+DUE_RULES = build_due_query(AutoScanRule, f"broker_id NOT IN ({_RESTING})")
 
 
 def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
@@ -16,9 +22,6 @@ def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
 
 
 def list_due_broker_ids(now_ms: int) -> list[int]:
-    # Beat calls this every second, and building the joins costs several times as much as this query.
-    if not AutoScanRule.objects.exists():
-        return []
     return sorted(set(find_due_rules(now_ms).values_list("broker_id", flat=True)))
 
 

@@ -6,10 +6,12 @@ from typing import Final
 
 from django.db.models import QuerySet
 
+from brokers.core.due_queries import build_due_query
 from brokers.core.leases import build_available_lease_filter
 from brokers.messages.models import TapSlot
 
 LEASE_MS: Final = 20_000
+USED_SLOTS: Final = build_due_query(TapSlot, "exchange <> ''")
 
 
 def get_abandoned_slots(now_ms: int) -> QuerySet[TapSlot]:

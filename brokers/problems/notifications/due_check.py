@@ -18,6 +18,7 @@ from brokers.alerts.models import (
     match_silences_to_renew,
 )
 from brokers.core.clock import HOUR_MS
+from brokers.core.due_queries import build_due_query
 from brokers.core.severity import Severity
 from brokers.findings.faults import FAILURE_PREFIX
 from brokers.jobs.periodic.models import TaskStatus
@@ -25,6 +26,14 @@ from brokers.problems.notifications.schedule import TRACK
 
 # An alert without a channel never gets a recipient, so it counts as new for only this long.
 _NEW_MS = 30_000
+# Without any of these, `has_pending_notifications` is false.
+CANDIDATES = " UNION ALL ".join(
+    (
+        build_due_query(TaskStatus, f"name = '{TRACK.label}' AND failures > 0"),
+        build_due_query(Alert, f"fired_ms >= %(now)s - {_NEW_MS}"),
+        build_due_query(Recipient, "closed_ms IS NULL"),
+    )
+)
 
 
 def has_pending_notifications(now: int) -> bool:

@@ -17,7 +17,7 @@ from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
 
-_ON_DEMAND = frozenset(task.label for task in schedule.TASKS if task.is_due or task.brokers or not task.interval_s)
+_ON_DEMAND = frozenset(task.label for task in schedule.TASKS if task.has_due_check or not task.interval_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,7 @@ _ESSENTIAL = frozenset(
 )
 # How long a task that always has work may go without a run. Cleanups are hourly, and a check of many brokers is slow.
 _OVERDUE_MS = {
-    **{task.label: 3 * HOUR_MS for task in schedule.TASKS if task.interval_s and not (task.is_due or task.brokers)},
+    **{task.label: 3 * HOUR_MS for task in schedule.TASKS if task.interval_s and not task.has_due_check},
     TRACK.label: 10 * MINUTE_MS,
     schedule.SELF_CHECK.label: 10 * MINUTE_MS,
 }

@@ -10,9 +10,10 @@ import pytest
 from django.db import OperationalError, connections
 
 from brokers.core.clock import now_ms
+from brokers.core.due_queries import has_rows
 from brokers.jobs import kinds, services
 from brokers.jobs import worker as worker_module
-from brokers.jobs.due_check import has_waiting_jobs
+from brokers.jobs.due_check import WAITING_JOBS
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.jobs.services import BusyError, JobEndedError
@@ -52,13 +53,13 @@ def test_worker_runs_job_and_saves_its_counts(runs: Runs, worker: Worker) -> Non
 
     runs(run)
     job = services.create_job("test", title="Replay", params={"first": 3}, by_whom="anna")
-    assert has_waiting_jobs(now_ms())
+    assert has_rows(WAITING_JOBS, now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
     assert (job.counts, job.progress, job.detail) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 messages were sent.")
     assert job.created_ms <= job.started_ms <= job.ended_ms
     assert worker.start_waiting_jobs() == 0
-    assert not has_waiting_jobs(now_ms())
+    assert not has_rows(WAITING_JOBS, now_ms())
 
 
 def test_concurrent_workers_run_each_job_once(runs: Runs, make_worker: Callable[..., Worker]) -> None:
@@ -178,10 +179,10 @@ def test_worker_takes_over_job_from_dead_worker(runs: Runs, worker: Worker) -> N
         claimed_until_ms=now_ms() + LEASE_MS,
         progress={"offset": 7},
     )
-    assert not has_waiting_jobs(now_ms())
+    assert not has_rows(WAITING_JOBS, now_ms())
     assert worker.start_waiting_jobs() == 0
     Job.objects.update(claimed_until_ms=now_ms() - 1)
-    assert has_waiting_jobs(now_ms())
+    assert has_rows(WAITING_JOBS, now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
     assert ran == [7]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -15,7 +14,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.polling import claims
 from brokers.polling.models import PollState
 from brokers.registry import services
-from dashboard.beat import Scheduler
+from dashboard.beat import Scheduler, list_first_delays
 from dashboard.celery import app
 
 DISPATCH, TRACK = "brokers.collect.tasks.dispatch", "dashboard.problems.tasks.track"
@@ -33,21 +32,24 @@ heard: list[str] = []
 
 
 @pytest.fixture
-def scheduler() -> RecordingScheduler:
+def scheduler(clock, monkeypatch) -> RecordingScheduler:
     """A scheduler with the full schedule that has sent nothing yet."""
+    monkeypatch.setattr(RecordingScheduler, "producer", None)
     heard.clear()
-    made = RecordingScheduler(app=app, lazy=True)
-    made.setup_schedule()
-    made.merge_inplace(app.conf.beat_schedule)
+    clock.freeze()
+    made = RecordingScheduler(app=app)
+    made.clock = clock
     return made
 
 
 def sent(scheduler: RecordingScheduler) -> list[str]:
+    """Let every task's interval pass, but keep the wall clock."""
     heard.clear()
-    for entry in scheduler.schedule.values():
-        if entry.task in {DISPATCH, TRACK, LOOK}:
-            scheduler.apply_entry(entry)
-    return sorted(heard)
+    at_ms = scheduler.clock.now_ms
+    scheduler.clock.advance(30)
+    scheduler.clock.freeze(at_ms)
+    scheduler.tick()
+    return sorted({DISPATCH, TRACK, LOOK}.intersection(heard))
 
 
 def test_polling_is_scheduled_only_if_a_broker_is_due(transactional_db: None, scheduler: RecordingScheduler) -> None:
@@ -76,36 +78,32 @@ def test_polling_is_scheduled_despite_a_database_error(transactional_db: None, s
     with connection.cursor() as cursor:
         cursor.execute("ALTER TABLE collect_pollstate RENAME TO elsewhere")
         try:
-            assert sent(scheduler) == [DISPATCH, TRACK]
+            assert sent(scheduler) == [DISPATCH, LOOK, TRACK]
         finally:
             cursor.execute("ALTER TABLE elsewhere RENAME TO collect_pollstate")
     assert sent(scheduler) == [TRACK]
 
 
-def test_scheduler_sleeps_between_tasks(scheduler: RecordingScheduler, monkeypatch: pytest.MonkeyPatch) -> None:
-    now = app.now()
-    end, ticks = now + timedelta(seconds=10.25), 0
-    monkeypatch.setattr(app, "now", lambda: now)
-    monkeypatch.setattr(RecordingScheduler, "producer", None)
-    scheduler.merge_inplace({name: {"task": name, "schedule": 0.5} for name in "abc"})
-    while now < end:
-        now += timedelta(seconds=max(scheduler.tick(), 0) + 0.0001)
-        ticks += 1
-    assert sorted(heard) == sorted("abc" * 20)
-    assert ticks <= 3 * len(heard)
+def test_idle_step_costs_one_query(transactional_db, scheduler, clock, django_assert_num_queries):
+    # The first check of each task also looks for an earlier failure.
+    clock.advance(5)
+    scheduler.tick()
+    for _ in range(6):
+        clock.advance(0.5)
+        with django_assert_num_queries(1):
+            assert scheduler.tick() <= 0.5
+    assert heard == []
 
 
-def test_scheduler_continues_after_the_clock_is_set_back(scheduler, monkeypatch):
-    now = app.now()
-    monkeypatch.setattr(app, "now", lambda: now)
-    monkeypatch.setattr(RecordingScheduler, "producer", None)
-    scheduler.merge_inplace({"a": {"task": "a", "schedule": 1}})
-    for seconds in (0, -3600, 2):
-        now += timedelta(seconds=seconds)
+def test_tasks_keep_their_interval_after_the_clock_is_set_back(transactional_db, scheduler, clock):
+    for step in range(125):
+        clock.advance(0.5)
+        if step == 40:
+            clock.freeze(clock.now_ms - 3_600_000)
         scheduler.tick()
-    assert heard == ["a"]
+    assert heard.count(TRACK) == 4
 
 
-def test_cleanups_start_at_different_times(scheduler):
-    waits = [round(entry.is_due()[1]) for entry in scheduler.schedule.values() if entry.schedule.seconds >= 300]
-    assert len(set(waits)) == len(waits) > 5
+def test_cleanups_start_at_different_times():
+    delays = [delay_s for delay_s in list_first_delays().values() if delay_s > 100]
+    assert len(set(delays)) == len(delays) > 5

@@ -11,6 +11,7 @@ import pika
 import pytest
 
 from brokers.core import clock
+from brokers.core.due_queries import has_rows
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archive_storage import get_stored_messages, insert_messages
@@ -19,7 +20,7 @@ from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Pla
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, store
 from brokers.messages.scans.archive_index import arrivals, departures, update
-from brokers.messages.scans.archive_index.due_check import has_changed_archives
+from brokers.messages.scans.archive_index.due_check import CHANGED_ARCHIVES
 from brokers.messages.scans.erasure import erase_from_scans
 from brokers.messages.scans.fields import load_columns, summarize_fields
 from brokers.messages.scans.index import load_index
@@ -153,7 +154,7 @@ def test_interrupted_and_concurrent_steps_index_each_message_once(archive, monke
         patch.setattr(departures.Departures, "save_events", lambda _: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             update.run_step(Scan.objects.get())
-    assert has_changed_archives(0)
+    assert has_rows(CHANGED_ARCHIVES, 0)
     archive.index()
     with pytest.raises(store.ScanUnavailableError):
         update.run_step(slower)

@@ -8,11 +8,12 @@ from collections.abc import Container, Iterable, Iterator
 
 import pika
 
+from brokers.core.due_queries import has_rows
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.models import Scan
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.archive import index_changed_archives
-from brokers.messages.scans.archive_index.due_check import has_changed_archives
+from brokers.messages.scans.archive_index.due_check import CHANGED_ARCHIVES
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.registry.models import Broker
@@ -54,7 +55,7 @@ def index_archives() -> None:
     """Run the periodic task that updates the archives' scans until it is no longer due."""
     for _ in range(20):
         index_changed_archives()
-        if not has_changed_archives(0):
+        if not has_rows(CHANGED_ARCHIVES, 0):
             return
     raise AssertionError("An archive can't be indexed. See the log.")
 
