@@ -28,6 +28,8 @@ from brokers.registry.models import Broker
 logger = logging.getLogger(__name__)
 # The timeout in seconds for each attempt to identify the service at a URL that has never worked.
 _PROBE_S = 0.5
+# A claim this new needs no renewal before the poll.
+_FRESH_CLAIM_MS = 250
 
 
 def poll_broker(broker_id: int, token: str) -> PollOutcome:
@@ -38,13 +40,16 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
     began_ms = clock.now_ms()
     brokers = Broker.objects.select_related("poll_state").annotate(**build_source_annotations())
     broker = brokers.filter(id=broker_id).first()
-    if broker is None:
+    if broker is None or not hasattr(broker, "poll_state"):
         by_broker.clear_broker_caches(broker_id)
         return PollOutcome.LOST
-    # Most of the claim may have elapsed while the task waited for a worker.
-    if not extend_claim(broker_id, token, began_ms, POLL_SPAN_MS):
-        return PollOutcome.LOST
-    poll = PollContext(broker, token, began_ms, time.thread_time(), began_ms)
+    held_ms = broker.poll_state.claimed_until_ms - POLL_SPAN_MS
+    if broker.paused or broker.poll_state.claim != token or not 0 <= began_ms - held_ms <= _FRESH_CLAIM_MS:
+        # Most of the claim may have elapsed while the task waited for a worker.
+        if not extend_claim(broker_id, token, began_ms, POLL_SPAN_MS):
+            return PollOutcome.LOST
+        held_ms = began_ms
+    poll = PollContext(broker, token, began_ms, time.thread_time(), held_ms)
     try:
         responses = fetch_metrics(poll)
         if reason := clock_reset.explain_polling_pause_after_clock_reset(

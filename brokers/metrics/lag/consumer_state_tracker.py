@@ -52,6 +52,7 @@ class _Tracker:
     paced: ConsumerStateHistory = field(default_factory=ConsumerStateHistory)
     lock: threading.Lock = field(default_factory=threading.Lock)
     saved_ms: int = 0
+    saved_digest: int = 0
     # The work hints, and what they were built from.
     hints: tuple[object, WorkHints] | None = None
 
@@ -121,8 +122,12 @@ def _save_paces_if_due(tracker: _Tracker, broker_id: int, memory: QueueTrends) -
     if memory.paces is None or 0 <= memory.at_ms - tracker.saved_ms < every_ms:
         return
     tracker.saved_ms = memory.at_ms
+    digest = hash(tuple(array.tobytes() for array in (memory.paces.slots, *memory.paces.columns.values())))
+    if digest == tracker.saved_digest:
+        return
     try:
         pace_store.save_learned_paces(broker_id, memory.at_ms, memory.paces)
+        tracker.saved_digest = digest
     except DatabaseError as error:
         logger.warning("Broker %s: the queue paces could not be saved: %s", broker_id, error)
 
