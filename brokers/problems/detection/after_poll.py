@@ -1,4 +1,4 @@
-"""Runs the detectors that follow each poll."""
+"""Runs the detectors that read a broker's latest poll."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from brokers.problems.detection.runner import load_records, run_detector
 from brokers.registry.models import Broker
 
 DETECTION_PART = "Problem detection"
-# A larger broker is left to problem tracking, which has a CPU budget. Its polls take over if that pauses this long.
+# Problem tracking checks the latest poll every 15 seconds, within a CPU budget. Polls take over if it pauses this long.
+_REST_MS, _LARGE_REST_MS = 17_000, 60_000
 _MANY_QUEUES = 2_000
-_LARGE_REST_MS = 60_000
 _get_outline = attrgetter("name", "code", "severity")
 
 
@@ -46,7 +46,7 @@ def _check_latest_poll(broker_id: int, now_ms: int, *, may_rest: bool) -> bool:
     broker = Broker.objects.select_related("poll_state").filter(pk=broker_id).first()
     has_changed = broker is not None and _run_due_detectors(broker, snapshot, now_ms)
     is_large = len(snapshot.table(Kind.QUEUE).slots) > _MANY_QUEUES
-    row.update(checked_ms=now_ms, due_ms=now_ms + _LARGE_REST_MS if is_large else 0)
+    row.update(checked_ms=now_ms, due_ms=now_ms + (_LARGE_REST_MS if is_large else _REST_MS))
     return has_changed
 
 

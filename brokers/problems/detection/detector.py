@@ -23,7 +23,7 @@ class MissingInputError(Exception):
 
 
 class Schedule(Enum):
-    # Once per poll, or less often on a large broker. The detector sends no request to the broker.
+    # On the latest poll, every 15 seconds or less often on a large broker. The detector sends no request to the broker.
     POLL = auto()
     # Every 30 seconds. The detector may query the broker.
     URGENT = auto()
