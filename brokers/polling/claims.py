@@ -42,6 +42,7 @@ POLL_SPAN_MS = int((POLL_DEADLINE_S + POLL_MARGIN_S) * 1000)
 LONGEST_CLAIM_MS = 120_000
 # A row with this due time is never due.
 NEVER_MS = 2**53
+_WITHOUT_STATE = Broker.objects.filter(poll_state__isnull=True).order_by().values_list("id", flat=True)
 _SPAN_MS = {
     PollType.METRICS: POLL_SPAN_MS,
     PollType.DEFINITIONS: int(DEFINITIONS_DEADLINE_S * 1000),
@@ -189,5 +190,5 @@ def _build_filter_for_unpaused_broker(broker_id: int) -> Q:
 
 
 def _create_missing_poll_states() -> None:
-    missing = Broker.objects.filter(poll_state__isnull=True).values_list("id", flat=True)
-    PollState.objects.bulk_create([PollState(broker_id=broker_id) for broker_id in missing], ignore_conflicts=True)
+    if missing := list(_WITHOUT_STATE.all()):
+        PollState.objects.bulk_create([PollState(broker_id=broker_id) for broker_id in missing], ignore_conflicts=True)

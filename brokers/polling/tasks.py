@@ -42,8 +42,6 @@ def dispatch() -> int:
         logger.error("%s %s", short, disk.REMEDY)
         return 0
     moment = clock.now_ms()
-    if not is_anything_due(moment):
-        return 0
     sent = 0
     for broker_id in list_broker_ids_due_for_poll(moment, PollType.METRICS):
         sent += _claim_and_enqueue_poll(broker_id, moment, PollType.METRICS)

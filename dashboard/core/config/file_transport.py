@@ -36,12 +36,7 @@ class Channel(filesystem.Channel):
 
     def _get(self, queue: str, timeout: float | None = None) -> Any:  # noqa: ARG002 - as kombu declares it
         folder, end = self.data_folder_in, f".{queue}.msg"
-        # A worker checks ten times a second and usually finds nothing. `Path.glob` would be ten times slower.
-        try:
-            names = os.listdir(folder)  # noqa: PTH208
-        except OSError as error:
-            raise Empty from error
-        for name in sorted(name for name in names if name.endswith(end) and name[0] != "."):
+        for name in sorted(name for name in _list_files(folder) if name.endswith(end) and name[0] != "."):
             taken = Path(folder, f".{name}.taken")
             try:
                 Path(folder, name).rename(taken)
@@ -59,3 +54,18 @@ class Transport(filesystem.Transport):
     """Kombu's filesystem transport with atomic writes."""
 
     Channel = Channel
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+        """Wait while the folder is empty. In Kombu's own loop, each check costs several times as much."""
+        folder, began = self.client.transport_options["data_folder_in"], time.monotonic()
+        while timeout and time.monotonic() - began < timeout and not _list_files(folder):
+            time.sleep(self.polling_interval)
+        super().drain_events(connection, timeout and max(0, timeout - (time.monotonic() - began)))
+
+
+def _list_files(folder: str) -> list[str]:
+    """A worker checks ten times a second and usually finds nothing. `Path.glob` would be ten times slower."""
+    try:
+        return os.listdir(folder)  # noqa: PTH208
+    except OSError:
+        return []
