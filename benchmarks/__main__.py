@@ -30,7 +30,16 @@ _PACKAGES = {
         "protected_peek",
         "replays_pace",
     ),
-    "monitoring": ("memory", "poll_cost", "poll_cpu", "polling", "request_cost", "scaling", "watching_cost"),
+    "monitoring": (
+        "memory",
+        "poll_cost",
+        "poll_cpu",
+        "polling",
+        "request_cost",
+        "scaling",
+        "small_broker",
+        "watching_cost",
+    ),
     "storage": ("aged", "history"),
     "web": (
         "chart_panels",

@@ -16,13 +16,16 @@ from benchmarks.support.load import Traffic, declare_queues, fetch_queue_names, 
 from benchmarks.support.simulated_brokers import wait_for_brokers
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
+from tests.support.servers.postgres import Postgres
 from tests.support.warren.dashboard_server import DashboardServer, start_dashboard
 
 LOCAL_WEBHOOKS = {"WARREN_NOTIFY_NETWORKS": "127.0.0.1/32"}
 
 
 @contextmanager
-def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBroker, list[DashboardServer]]]:
+def run_side_by_side(
+    queues: int, against: str | None, postgres: Postgres | None = None
+) -> Iterator[tuple[TestBroker, list[DashboardServer]]]:
     """Yield the broker and the servers, this version first, once they have rates for all queues."""
     with working_folder("warren-bench-") as folder, ExitStack() as stack:
         checkouts = list_checkouts(against, folder)
@@ -35,7 +38,8 @@ def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBro
         servers, urls = [], (f"{broker.management_url}#bench",)
         for number, root in enumerate(checkouts.values()):
             data_dir = folder / f"data-{number}"
-            servers.append(start_dashboard(data_dir, brokers=urls, environment=LOCAL_WEBHOOKS, root=root, wait=False))
+            settings = LOCAL_WEBHOOKS | ({"WARREN_DATABASE_URL": postgres.create_database()} if postgres else {})
+            servers.append(start_dashboard(data_dir, brokers=urls, environment=settings, root=root, wait=False))
             stack.callback(servers[-1].stop)
             servers[-1].wait_for(seconds=600)
         for server in servers:
