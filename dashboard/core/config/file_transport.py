@@ -19,6 +19,8 @@ from kombu.exceptions import ChannelError
 from kombu.transport import filesystem
 from kombu.utils.json import dumps, loads
 
+from brokers.core import clock
+
 
 class Channel(filesystem.Channel):
     """A Kombu channel that stores each message in its own file. The file names sort in the order of sending."""
@@ -57,10 +59,10 @@ class Transport(filesystem.Transport):
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         """Wait while the folder is empty. In Kombu's own loop, each check costs several times as much."""
-        folder, began = self.client.transport_options["data_folder_in"], time.monotonic()
-        while timeout and time.monotonic() - began < timeout and not _list_files(folder):
-            time.sleep(self.polling_interval)
-        super().drain_events(connection, timeout and max(0, timeout - (time.monotonic() - began)))
+        folder, began = self.client.transport_options["data_folder_in"], clock.monotonic()
+        while timeout and clock.monotonic() - began < timeout and not _list_files(folder):
+            clock.sleep(self.polling_interval)
+        super().drain_events(connection, timeout and max(0, timeout - (clock.monotonic() - began)))
 
 
 def _list_files(folder: str) -> list[str]:
