@@ -41,6 +41,7 @@ AHEAD_MS = 60_000
 PREFETCH_PART = "Alert metric prefetch"
 _UNEXPECTED_ERROR = "The evaluation failed unexpectedly. See Warren’s log for details."
 
+_ACTIVE_BROKERS = Broker.objects.filter(paused=False).annotate(is_collecting=has_collected_queues())
 # A per-broker cache of the objects that each rule matches.
 _selections = BrokerCache(lambda _: RuleMatchCache())
 _absences = BrokerCache(AbsenceFinder)
@@ -65,10 +66,10 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     Concurrent calls are safe, because only one of them saves its result.
     """
     began = time.perf_counter()
-    broker = Broker.objects.filter(id=broker_id, paused=False).annotate(is_collecting=has_collected_queues()).first()
+    enabled = load_enabled_rules()
+    broker = _ACTIVE_BROKERS.filter(id=broker_id).first() if enabled else None
     if broker is None:
         return 0
-    enabled = load_enabled_rules()
     rules, errors = _compile_rules([one for one in enabled if one.row.measure == STALENESS or not silent], broker)
     # A broker that has never responded has no snapshot.
     newest_ms, previous_ms = _get_last_poll_times(broker_id)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 import time
+from functools import cache
 
 from django.db import DatabaseError
+from django.db.models import QuerySet
 
 from brokers.core import by_broker, clock
 from brokers.jobs.periodic.parts import record_failure
@@ -38,8 +40,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
     Broker errors are recorded in the PollState. Database errors are raised.
     """
     began_ms = clock.now_ms()
-    brokers = Broker.objects.select_related("poll_state").annotate(**build_source_annotations())
-    broker = brokers.filter(id=broker_id).first()
+    broker = _build_broker_query().filter(id=broker_id).first()
     if broker is None or not hasattr(broker, "poll_state"):
         by_broker.clear_broker_caches(broker_id)
         return PollOutcome.LOST
@@ -74,6 +75,13 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
         return PollOutcome.LOST
     previous_snapshots.cache_snapshot_for_next_poll(broker_id, row_id, built.frame, poll.tallies)
     return PollOutcome.STORED
+
+
+@cache
+def _build_broker_query() -> QuerySet[Broker]:
+    """Building the subqueries costs more than running them."""
+    brokers: QuerySet[Broker] = Broker.objects.select_related("poll_state").annotate(**build_source_annotations())
+    return brokers
 
 
 def _build_poll_failure(poll: PollContext, error: BrokerError) -> PollFailure:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from brokers.cluster.probe.models import ProbeRound
+from brokers.core.versions import Version
 
 # How long a round's result stays valid: three probe intervals.
 HOLDS_MS = 180_000
 # Enough for one round per node in the largest clusters.
 _MOST = 32
+_LAST_ROUND = Version(ProbeRound, "MAX(at_ms)", where="broker_id = %s")
 
 
 def get_latest_probe_results(broker_id: int, at_ms: int) -> list[ProbeRound]:
@@ -15,6 +17,8 @@ def get_latest_probe_results(broker_id: int, at_ms: int) -> list[ProbeRound]:
 
     Probes that failed because Warren is misconfigured are ignored.
     """
+    if (_LAST_ROUND.read(broker_id) or 0) <= at_ms - HOLDS_MS:
+        return []
     recent = ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS, not_set_up=False, manual=False)
     rounds = list(recent.order_by("-at_ms")[:_MOST])
     return [row for row in rounds if row.at_ms == rounds[0].at_ms]
