@@ -23,7 +23,7 @@ def test_dialog_validates_audits_and_shows_the_work_pattern(prod: Broker) -> Non
         assert client.post(url, {"work_pattern": pattern, "work_interval": interval}).status_code == 422
     assert client.post(url, {"work_pattern": "batch", "work_interval": "60m"}).status_code == 302
     assert 'value="1h"' in read_html(client.get(url))
-    assert "Periodic batches, every 1 h" in read_html(client.get(url.replace("/expect", "")))
+    assert "Periodic batches, every 1 h" in read_html(client.get(url.replace("/expect", "/rest")))
     assert AuditChange.objects.get().after == {"work_pattern": "batch", "work_interval": "1h"}
 
 

@@ -117,6 +117,7 @@ def test_readyz_fails_only_if_a_newer_schema_is_unusable(change: str, conflict: 
     assert "alerts_" not in answer.content.decode()
 
 
+@pytest.mark.django_db(transaction=True)
 def test_repeated_schema_check_needs_one_query(django_assert_num_queries) -> None:
     service_checks.check_migrations()
     with django_assert_num_queries(1):

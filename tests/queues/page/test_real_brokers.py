@@ -252,7 +252,7 @@ def test_changes_appear_without_waiting_for_a_poll(
     channel.queue_declare("fresh", durable=True)
     page = text(client, mine, vhost, "fresh")
     assert "<b>Waiting for data</b>" in page
-    assert "classic, durable" in page
+    assert "classic, durable" in text(client, mine, vhost, "fresh", "queue/rest")
     assert "binding.delete" not in text(client, mine, vhost, "fresh", "queue/routing")
 
     binding = {"vhost": vhost, "source": "amq.topic", "destination_type": "queue", "destination": "fresh"}
