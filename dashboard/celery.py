@@ -10,7 +10,7 @@ import warnings
 from typing import Any
 
 from celery import Celery
-from celery.concurrency import ALIASES as POOL_ALIASES
+from celery.concurrency import ALIASES as POOL_ALIASES  # type: ignore[attr-defined]
 from celery.exceptions import SecurityWarning
 from celery.signals import beat_init, celeryd_init, task_postrun, worker_ready, worker_shutdown
 from django.conf import settings

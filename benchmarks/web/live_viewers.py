@@ -4,8 +4,9 @@ Warren polls a real or a simulated broker with 10,000 queues. A quarter of the v
 on the queue list with different sorts and pages, and half on the pages of different queues, busy ones first. The real
 broker has 40 busy queues, and the simulated one 1,000. Each viewer subscribes to what its version's HTML names and
 acknowledges every frame, as a browser does. An update's age is the time from the snapshot's timestamp to the arrival of
-its frame, so it includes processing the poll. A skipped snapshot arrives with the viewer's next update. The version of
---against runs afterward, on the same broker.
+its first frame, so it includes processing the poll. Text and charts may follow in a second frame, whose age is reported
+too. A skipped snapshot arrives with the viewer's next update. The version of --against runs afterward, on the same
+broker.
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ class _LiveMessage(msgspec.Struct):
     sub: str = ""
     seq: int = 0
     at_ms: int = 0
+    charts: msgspec.Raw = msgspec.Raw()
 
 
 @dataclass
@@ -63,6 +65,8 @@ class Viewer:
 
     subscriptions: Subscriptions
     updates: list[tuple[int, float]] = field(default_factory=list)
+    # When each snapshot's first chart points arrived, in ms after the snapshot.
+    chart_ages: dict[int, float] = field(default_factory=dict)
     is_subscribed: bool = False
     is_dropped: bool = False
 
@@ -79,6 +83,8 @@ class Viewer:
                 ).op != "refused":
                     if frame.sub == "0" and frame.op == "change" and frame.at_ms:
                         self.updates.append((frame.at_ms, time.time() * 1000 - frame.at_ms))
+                    if frame.sub == "0" and frame.charts and self.updates:
+                        self.chart_ages.setdefault(at_ms := self.updates[-1][0], time.time() * 1000 - at_ms)
                     self.is_subscribed |= frame.sub == "0"
                     await socket.send(f'{{"op":"ack","seq":{frame.seq}}}')
         except (WebSocketException, OSError) as error:
@@ -98,6 +104,7 @@ class Measurement:
     lowest_s: float
     median_s: float
     p99_s: float
+    charts_p99_s: float
     web_share: float
     updates: int
     missed: int
@@ -184,7 +191,8 @@ def _benchmark_version(
         result = asyncio.run(measure_updates(viewers, server.url, cookie, web, options.minutes * 60))
         print(
             f"  viewers: {count:,}; age: lowest {result.lowest_s:.2f} s, median {result.median_s:.2f} s, "
-            f"p99 {result.p99_s:.2f} s; web process: {result.web_share:.0%} of a core; "
+            f"p99 {result.p99_s:.2f} s, for charts {result.charts_p99_s:.2f} s; "
+            f"web process: {result.web_share:.0%} of a core; "
             f"updates: {result.updates:,} received, {result.missed:,} missed; dropped viewers: {result.dropped}"
         )
         print("  highest age of each poll:", *(f"{age_s:.2f}" for age_s in result.highest_by_poll_s))
@@ -252,4 +260,6 @@ async def measure_updates(viewers: list[Viewer], url: str, cookie: str, web_pid:
     missed = len(ages_s) - len(updates)
     dropped = sum(viewer.is_dropped or not viewer.is_subscribed for viewer in viewers)
     highest_s = [max(one.compute_age_ms(at_ms, stopped_ms) for one in viewers) / 1000 for at_ms in sorted(snapshots)]
-    return Measurement(lowest_s, median_s, p99_s, share, len(updates), missed, dropped, highest_s)
+    chart_ages = [age for viewer in viewers for at_ms, age in viewer.chart_ages.items() if at_ms in snapshots]
+    charts_p99_s = float(np.percentile(chart_ages or [np.inf], 99)) / 1000
+    return Measurement(lowest_s, median_s, p99_s, charts_p99_s, share, len(updates), missed, dropped, highest_s)

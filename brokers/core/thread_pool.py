@@ -31,11 +31,15 @@ class ThreadPool(Executor):
         self._is_shut_down = False
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        return self.enqueue(partial(function, *args, **kwargs))
+
+    def enqueue(self, work: Callable[[], T], *, is_urgent: bool = False) -> Future[T]:
+        """Urgent work goes to the front of the queue."""
         future: Future[T] = Future()
         with self._lock:
             if self._is_shut_down:
                 raise RuntimeError("The thread pool is shut down.")
-            self._queue.append((future, partial(function, *args, **kwargs)))
+            self._queue.insert(0 if is_urgent else len(self._queue), (future, work))
             if self._idle:
                 self._idle.pop().set()
             elif len(self._threads) < self._max_threads:

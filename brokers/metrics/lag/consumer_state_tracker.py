@@ -122,7 +122,7 @@ def _save_paces_if_due(tracker: _Tracker, broker_id: int, memory: QueueTrends) -
     if memory.paces is None or 0 <= memory.at_ms - tracker.saved_ms < every_ms:
         return
     tracker.saved_ms = memory.at_ms
-    digest = hash(tuple(array.tobytes() for array in (memory.paces.slots, *memory.paces.columns.values())))
+    digest = hash((memory.paces.slots.tobytes(), *(column.tobytes() for column in memory.paces.columns.values())))
     if digest == tracker.saved_digest:
         return
     try:

@@ -57,11 +57,12 @@ class Transport(filesystem.Transport):
 
     Channel = Channel
 
-    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # type: ignore[override]
         """Wait while the folder is empty. In Kombu's own loop, each check costs several times as much."""
-        folder, began = self.client.transport_options["data_folder_in"], clock.monotonic()
+        client: Any = self.client
+        folder, began = client.transport_options["data_folder_in"], clock.monotonic()
         while timeout and clock.monotonic() - began < timeout and not _list_files(folder):
-            clock.sleep(self.polling_interval)
+            clock.sleep(self.polling_interval or 0.1)
         super().drain_events(connection, timeout and max(0, timeout - (clock.monotonic() - began)))
 
 

@@ -12,4 +12,4 @@ from brokers.core.thread_pool import ThreadPool
 class TaskPool(thread.TaskPool):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.executor = ThreadPool(self.limit, "task")  # type: ignore[assignment]
+        self.executor = ThreadPool(self.limit, "task")

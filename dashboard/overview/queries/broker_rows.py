@@ -63,8 +63,8 @@ def build_broker_state_cell(facts: VisibleBrokerState, problems: OpenProblems) -
     return Cell(text=summarize_in_few_words(own), state=own[0].severity.value)
 
 
-def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState, problems: OpenProblems) -> Cells:
-    """Return the live-updating values for a broker's row in the Overview table.
+def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState) -> Cells:
+    """Return the live-updating values for a broker's row in the Overview table, except for its problems.
 
     `facts` is the state of the whole broker. `scoped` is the same state limited to the selected vhost, if there is one,
     and is used for message counts and rates.
@@ -72,7 +72,6 @@ def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState
     key, why = f"b.{facts.id}", cell_builders.explain_missing_data(facts)
     times, ready = scoped.get_sparkline("ready")
     cells: Cells = {
-        f"{key}.state": build_broker_state_cell(facts, problems),
         f"{key}.probe": build_probe_cell(facts),
         f"{key}.age": cell_builders.build_data_age_cell(facts),
         f"{key}.ready.spark": cell_builders.build_sparkline_cell(ready, times, floor=50),

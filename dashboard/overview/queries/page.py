@@ -9,15 +9,21 @@ from django.utils import timezone
 
 from brokers.core import clock
 from brokers.metrics.series.metrics import Kind
+from brokers.problems.incidents.substitutes import find_duplicates
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
-from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.core.batch import run_query_or_reuse_stale_result
 from dashboard.core.cells import Cell, Cells, ChartPoints, View, hash_static_content
-from dashboard.overview.queries.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
+from dashboard.overview.queries.broker_rows import (
+    BrokerRow,
+    build_broker_row,
+    build_broker_row_cells,
+    build_broker_state_cell,
+)
 from dashboard.overview.queries.headline_values import build_headline_metric_cells
 from dashboard.overview.queries.top_queues import TopQueues, rank_top_queues
-from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
+from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems, select_brokers_in_scope
 from dashboard.problems.queries.page import build_top_problem_rows, merge_rows
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.problems.queries.rows import build_live_problem_values
@@ -97,7 +103,8 @@ def build_overview(
         "page.answered": Cell(text=describe_broker_reachability(problems.facts)),
     }
     for facts in problems.facts:
-        cells |= build_broker_row_cells(facts, _limit_to_vhost(facts, vhost), problems)
+        cells |= build_broker_row_cells(facts, _limit_to_vhost(facts, vhost))
+        cells[f"b.{facts.id}.state"] = build_broker_state_cell(facts, problems)
     target = TimelineTarget(broker_id, vhost)
     # A busy server repeats these reads later, outside the viewer's time zone.
     in_zone = timezone.override(timezone.get_current_timezone())
@@ -119,6 +126,18 @@ def build_overview(
         activity=activity,
         cells=cells,
     )
+
+
+def build_live_overview_numbers(rights: Rights, broker_id: int | None, vhost: str, now_ms: int) -> View:
+    """Return the values that don't depend on the list of problems, which can be slow to build."""
+    visible = list_broker_states(rights, now_ms, None if broker_id is None else [broker_id])
+    all_facts = select_brokers_in_scope(visible, broker_id, vhost)
+    duplicates = find_duplicates(all_facts)
+    counted = [_limit_to_vhost(facts, vhost) for facts in all_facts if facts.id not in duplicates]
+    cells = build_headline_metric_cells(counted, rank_top_queues(counted, now_ms))
+    for facts in all_facts:
+        cells |= build_broker_row_cells(facts, _limit_to_vhost(facts, vhost))
+    return View(cells, at_ms=max((facts.at_ms or 0 for facts in all_facts), default=0))
 
 
 def _read_activity(rights: Rights, target: TimelineTarget, now_ms: int) -> tuple[Event, ...]:

@@ -265,11 +265,7 @@ def _load_open_problems(
     rights: Rights, broker_id: int | None, selection: ProblemSelection, now_ms: int, *, among_all: bool = False
 ) -> OpenProblems:
     compared = list_broker_states(rights, now_ms, None if broker_id is None or among_all else [broker_id])
-    in_scope = [
-        facts
-        for facts in compared
-        if facts.id == broker_id or (broker_id is None and _might_contain_vhost(facts, selection.vhost))
-    ]
+    in_scope = select_brokers_in_scope(compared, broker_id, selection.vhost)
     # Overview and the queue pages need the same list after every poll.
     return run_query_once_per_batch(
         ("open problems", rights.scopes, tuple(facts.id for facts in in_scope), selection, now_ms, among_all),
@@ -310,6 +306,16 @@ def _suppress_redundant_questions(problems: Sequence[Problem]) -> None:
     for one in problems if redundant else ():
         if one.finding and one.finding.target in redundant and one.is_recommendation:
             one.status = ProblemStatus.SUPPRESSED
+
+
+def select_brokers_in_scope(
+    all_facts: Iterable[VisibleBrokerState], broker_id: int | None, vhost: str
+) -> list[VisibleBrokerState]:
+    return [
+        facts
+        for facts in all_facts
+        if facts.id == broker_id or (broker_id is None and _might_contain_vhost(facts, vhost))
+    ]
 
 
 def _might_contain_vhost(facts: VisibleBrokerState, vhost: str) -> bool:

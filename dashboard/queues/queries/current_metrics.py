@@ -73,7 +73,7 @@ def _explain_unknown_metrics(queue: VisibleQueue, now: Mapping[str, float]) -> d
         return {}
     release = parse_major_minor_version(facts.version)
     return {
-        name: explain_why_queue_metric_is_unknown(queue.detail, name, now.__getitem__, release)
+        name: explain_why_queue_metric_is_unknown(queue.detail, name, queue.get_metric, release)
         for name, value in now.items()
         if math.isnan(value)
     }

@@ -37,6 +37,7 @@ STRIP_METRICS = tuple(metric for metric, *_ in _SPARKLINES.values())
 DERIVED = ("time_lag", "lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
 SIZES = ("message_bytes", "memory", "capacity", "prefetch", "stream_lag")
 METRICS = (*STOCKS.values(), *FLOWS.values(), *DERIVED, *SIZES, "held_back", "collected", "uncounted", "consumer_state")
+NUMBERS = (*STOCKS.values(), *FLOWS.values(), "time_lag", "lag_source")
 RATES_MATCH = "Matches publish rate"
 STRIP_MS, STRIP_STEP_MS = HOUR_MS, 60_000
 
@@ -48,8 +49,21 @@ def build_metric_tile_values(
 
     Pass `past=True` if the data is out of date. The tiles then show the last known values, without trends.
     """
-    stocks_and_flows = _build_count_and_rate_values(key, figures, hour, at=at, stream=stream, zone=zone)
-    return {**stocks_and_flows, **_build_derived_metric_values(key, figures, past=past, stream=stream)}
+    stocks_and_flows = _build_sparklines_and_captions(key, figures, hour, at=at, stream=stream, zone=zone)
+    derived = _build_derived_metric_values(key, figures, past=past, stream=stream)
+    return {**stocks_and_flows, **build_tile_numbers(key, figures, is_stale=bool(at)), **derived}
+
+
+def build_tile_numbers(key: str, figures: CurrentMetrics, *, is_stale: bool) -> Cells:
+    """Return the depths, the rates and the lag, without captions. They need no history and no problems."""
+    now, why, dated = figures.now, figures.why, figures.add_measurement_time_to_tooltip
+    cells = {f"{key}.lag": dated("time_lag", build_lag_cell(now["time_lag"], now["lag_source"], why["time_lag"]))}
+    for word, metric in STOCKS.items():
+        cells[f"{key}.{word}"] = dated(metric, cell_builders.build_count_cell(now[metric], why[metric]))
+    for word, metric in FLOWS.items():
+        rate = math.nan if is_stale else now[metric]
+        cells[f"{key}.{word}"] = dated(metric, cell_builders.build_rate_cell(rate, why[metric]))
+    return cells
 
 
 def _build_sparklines(key: str, hour: Series) -> Cells:
@@ -59,19 +73,11 @@ def _build_sparklines(key: str, hour: Series) -> Cells:
     return {f"{key}.{word}.spark": Cell(spark=spark) for word, spark in zip(_SPARKLINES, paths, strict=True)}
 
 
-def _build_count_and_rate_values(
+def _build_sparklines_and_captions(
     key: str, figures: CurrentMetrics, hour: Series, *, at: str, stream: bool, zone: dt.tzinfo
 ) -> Cells:
-    now, why = figures.now, figures.why
+    now = figures.now
     cells = _build_sparklines(key, hour)
-    for word, metric in STOCKS.items():
-        cells[f"{key}.{word}"] = figures.add_measurement_time_to_tooltip(
-            metric, cell_builders.build_count_cell(now[metric], why[metric])
-        )
-    for word, metric in FLOWS.items():
-        cells[f"{key}.{word}"] = figures.add_measurement_time_to_tooltip(
-            metric, cell_builders.build_rate_cell(math.nan if at else now[metric], why[metric])
-        )
     acknowledged = "" if at else describe_inflow_versus_outflow(now["publish_rate"], now["ack_rate"])
     delivered = now["deliver_rate"]
     details = {
@@ -103,7 +109,6 @@ def _build_derived_metric_values(key: str, figures: CurrentMetrics, *, past: boo
         now["prefetch_used"], _explain_why_prefetch_is_unknown(now) or why["prefetch_used"]
     )
     cells = {
-        f"{key}.lag": dated("time_lag", build_lag_cell(now["time_lag"], now["lag_source"], why["time_lag"])),
         f"{key}.lag.detail": Cell(text=_describe_how_lag_was_measured(now["lag_source"])),
         f"{key}.growth": dated("growth", build_growth_cell(get_value_if_fresh("growth"), why["growth"], unit=True)),
         f"{key}.growth.detail": Cell(text="over the last minute"),

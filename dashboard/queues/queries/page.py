@@ -195,6 +195,14 @@ def build_queue_page(
     )
 
 
+def build_live_queue_numbers(queue: VisibleQueue) -> View | None:
+    """Return the tiles' numbers, unless they are outdated and make no sense without the status."""
+    if queue.stale or queue.gone_ms is not None:
+        return None
+    figures = read_current_metrics(queue, metric_tiles.NUMBERS)
+    return View(metric_tiles.build_tile_numbers(queue.key, figures, is_stale=False), at_ms=queue.facts.at_ms or 0)
+
+
 def _count_recent_polls(queue: VisibleQueue, end_ms: int, zone: dt.tzinfo) -> queue_state.PollCounts:
     lately = read_chart_series(
         ChartTarget(queue.facts.id, Kind.QUEUE, (queue.slot,), queue_state.EVIDENCE_METRICS),

@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+import msgspec
 import numpy as np
 
 from brokers.core.text import formats
@@ -27,6 +28,8 @@ from dashboard.common.queues.verdicts import FOUND_STATES
 # The period and metrics from which the evidence is drawn.
 EVIDENCE_MS = 300_000
 EVIDENCE_METRICS = ("ready",)
+_MOST_DESCRIPTIONS = 1_000
+_descriptions: dict[bytes, tuple[str, str, str]] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +119,7 @@ def summarize_queue_state(
         return QueueStateSummary(*broken, evidence, State.MINORITY if detail.state == "minority" else State.DOWN)
     if math.isnan(judged.signs.ready):
         return QueueStateSummary("unknown", *_explain_why_metrics_are_missing(around), evidence)
-    icon, word, description = _describe_running_queue(detail, around, judged)
+    icon, word, description = _get_description(detail, around, judged)
     # The start time is known only for consumer states.
     lasts = f"{word} {around.lasts}." if around.lasts and judged.state not in FOUND_STATES else ""
     return QueueStateSummary(icon, word, description, f"{lasts} {evidence}".strip(), judged.state)
@@ -151,6 +154,16 @@ def _explain_why_metrics_are_missing(around: QueueContext) -> tuple[str, str]:
     if around.is_new:
         return "Waiting for data", "This queue is new. Its metrics will appear in a few seconds."
     return "Unknown", around.no_figures or f"{around.broker} is not reporting metrics for this queue."
+
+
+def _get_description(detail: QueueDetail, around: QueueContext, judged: StateWithMetrics) -> tuple[str, str, str]:
+    """The text is built again only if its inputs have changed. Once encoded, NaN equals NaN."""
+    key = msgspec.msgpack.encode((detail, judged, around.full, around.failure, around.collected))
+    if (description := _descriptions.get(key)) is None:
+        if len(_descriptions) >= _MOST_DESCRIPTIONS:
+            _descriptions.clear()
+        description = _descriptions[key] = _describe_running_queue(detail, around, judged)
+    return description
 
 
 def _describe_running_queue(

@@ -104,6 +104,7 @@ class FrameCache:
     def __init__(self) -> None:
         # An entry keeps its views alive, so that no other view can get their IDs.
         self._frames: dict[Hashable, tuple[Frame | None, View | None, View]] = {}
+        self._with_numbers: dict[Hashable, tuple[View, View, View]] = {}
 
     def get_encoded_frame(
         self, sub: str, seq: int, before: View | None, after: View, now_ms: int, *, markup_zone: dt.tzinfo | None
@@ -123,8 +124,17 @@ class FrameCache:
         frame = self._frames[key][0]
         return frame and frame | {"sub": sub, "seq": seq, "now_ms": now_ms}
 
+    def apply_numbers(self, sent: View, numbers: View) -> View:
+        """Return `sent` with newer numbers. Sockets that share both views share the result, and so its frames."""
+        key = id(sent), id(numbers)
+        if key not in self._with_numbers:
+            cells = {name: numbers.cells.get(name, cell) for name, cell in sent.cells.items()}
+            self._with_numbers[key] = msgspec.structs.replace(sent, cells=cells, at_ms=numbers.at_ms), sent, numbers
+        return self._with_numbers[key][0]
+
     def clear(self) -> None:
         self._frames.clear()
+        self._with_numbers.clear()
 
 
 def build_keepalive_frame(sub: str, seq: int, now_ms: int) -> Frame:

@@ -107,7 +107,7 @@ async def wait_for_poll_result(before: PollProgress, seconds: float) -> None:
         async with asyncio.timeout(seconds):
             while True:
                 await asyncio.sleep(_POLLING_INTERVAL_S)
-                if await run_in_thread(change_queries.fetch_poll_progress) != before:
+                if await run_in_thread(change_queries.fetch_poll_progress, is_urgent=True) != before:
                     return
 
 
@@ -193,7 +193,7 @@ class SnapshotWatcher:
     async def _check_for_changes(self, last: DatabaseState | None) -> DatabaseState | None:
         now_ms = clock.now_ms()
         try:
-            current = await run_in_thread(lambda: read_database_state(last or DatabaseState(), now_ms))
+            current = await run_in_thread(lambda: read_database_state(last or DatabaseState(), now_ms), is_urgent=True)
         except DatabaseError as error:
             if not self._failed:
                 logger.warning("Live updates are paused: the database is not responding (%s).", error)

@@ -24,6 +24,7 @@ from brokers.core import clock
 from dashboard.accounts.audit import Actor, get_request_actor
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
+from dashboard.core.cells import View
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live import frames
 from dashboard.shell.live.messages import (
@@ -237,7 +238,7 @@ class LiveSocket:
             try:
                 await self._send_subscription_update(subscription)
             except DatabaseError:
-                subscription.due = True
+                subscription.mark_outdated()
                 raise
             if self._should_reload_permissions():
                 self._news.set()
@@ -248,7 +249,7 @@ class LiveSocket:
     async def _send_subscription_update(self, subscription: Subscription) -> None:
         begun_in = subscription.round
         try:
-            view = await get_view_cache().get_view(subscription.topic, subscription.params, self._rights, self._zone)
+            view = await self._get_next_view(subscription)
         except SubscriptionRefused as refused:
             await self._refuse_subscription(subscription, begun_in, refused.detail)
             return
@@ -262,7 +263,7 @@ class LiveSocket:
             return
         if self._should_reload_permissions() or not self._subscriptions.can_send_update(subscription, begun_in):
             # Discard the view: permissions changed, or the subscription was hidden or restarted meanwhile.
-            subscription.due = True
+            subscription.mark_outdated()
             return
         build = partial(
             get_view_cache().frames.get_encoded_frame, markup_zone=self._zone if subscription.markup else None
@@ -271,12 +272,37 @@ class LiveSocket:
         if frame is not None:
             await self._send_frame(frame)
 
+    async def _get_next_view(self, subscription: Subscription) -> View:
+        """Return the newest numbers with the newest finished text. The socket never waits for text after a poll."""
+        cache, view = get_view_cache(), subscription.sent
+        get_view = partial(cache.get_view, subscription.topic, subscription.params, self._rights, self._zone)
+        if view is None or not TOPICS[subscription.topic].numbers:
+            return await get_view()
+        if (text := subscription.text) is not None and text.done():
+            subscription.text = None
+            view = text.result()
+        if subscription.is_text_outdated:
+            subscription.is_text_outdated = subscription.text is not None
+            subscription.numbers = await get_view(only_numbers=True)
+            if subscription.text is None:
+                subscription.text = asyncio.create_task(get_view())
+                subscription.text.add_done_callback(partial(self._on_text_computed, subscription))
+        numbers = subscription.numbers
+        return cache.frames.apply_numbers(view, numbers) if numbers and numbers.at_ms > view.at_ms else view
+
+    def _on_text_computed(self, subscription: Subscription, text: asyncio.Task[View]) -> None:
+        if not text.cancelled():
+            # Nobody reads the result if the subscription has ended, and asyncio would then log its error.
+            text.exception()
+            subscription.due = True
+            self._news.set()
+
     async def _refuse_subscription(self, subscription: Subscription, begun_in: int, detail: str) -> None:
         if self._subscriptions.can_send_update(subscription, begun_in):
             self._subscriptions.unsubscribe(subscription.sub)
             await self._send_frame(frames.build_error_frame(subscription.sub, detail))
         else:
-            subscription.due = True
+            subscription.mark_outdated()
 
     async def _send_frame(self, frame: frames.Frame) -> None:
         try:
@@ -306,7 +332,7 @@ class LiveSocket:
             return False
         if rights != self._rights:
             self._rights = rights
-            self._subscriptions.schedule_updates(None)
+            self._subscriptions.discard_pending_views()
         return True
 
     def _load_actor(self) -> Actor:

@@ -6,6 +6,7 @@ skips to the newest data.
 
 from __future__ import annotations
 
+from asyncio import Task
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -38,8 +39,20 @@ class Subscription:
     # The sequence number of the unacknowledged frame.
     unacked: int | None = None
     due: bool = True
+    # For a topic with `numbers`: the latest ones, and the whole view while it is being computed.
+    numbers: View | None = None
+    text: Task[View] | None = None
+    is_text_outdated: bool = False
     # Incremented when the tab is shown again, so that views started earlier are discarded.
     round: int = 0
+
+    def mark_outdated(self) -> None:
+        self.due = self.is_text_outdated = True
+
+    def drop_text(self) -> None:
+        if self.text is not None:
+            self.text.cancel()
+        self.numbers = self.text = None
 
 
 class Subscriptions:
@@ -91,12 +104,19 @@ class Subscriptions:
         for subscription in self._by_name.values():
             subscription.sent, subscription.unacked, subscription.due = None, None, True
             subscription.round += 1
+            subscription.drop_text()
 
     def schedule_updates(self, brokers: frozenset[int] | None) -> None:
         """Schedule an update for the subscriptions that watch these brokers, or for all if `brokers` is None."""
         for subscription in self._by_name.values():
             if brokers is None or subscription.brokers is None or subscription.brokers & brokers:
-                subscription.due = True
+                subscription.mark_outdated()
+
+    def discard_pending_views(self) -> None:
+        """Compute all views again, because the permissions have changed."""
+        for subscription in self._by_name.values():
+            subscription.drop_text()
+            subscription.mark_outdated()
 
     def schedule_keepalives(self) -> None:
         for subscription in self._by_name.values():
@@ -107,7 +127,8 @@ class Subscriptions:
         if self.hidden:
             return None
         for subscription in self._by_name.values():
-            if subscription.is_keepalive_due and not subscription.due and subscription.unacked is None:
+            is_current = not subscription.due and subscription.text is None
+            if subscription.is_keepalive_due and is_current and subscription.unacked is None:
                 self._record_frame(subscription)
                 return frames.build_keepalive_frame(subscription.sub, self._seq, now_ms)
         return None

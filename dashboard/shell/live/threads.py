@@ -6,6 +6,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from django.db import close_old_connections
@@ -42,9 +43,9 @@ class Turns:
             self._lock.release()
 
 
-async def run_in_thread(work: Callable[[], T]) -> T:
+async def run_in_thread(work: Callable[[], T], *, is_urgent: bool = False) -> T:
     """Call `work` in the thread pool and return its result. Use this for code that queries the database."""
-    return await asyncio.get_running_loop().run_in_executor(pool, _run_with_connection_cleanup, work)
+    return await asyncio.wrap_future(pool.enqueue(partial(_run_with_connection_cleanup, work), is_urgent=is_urgent))
 
 
 def _run_with_connection_cleanup(work: Callable[[], T]) -> T:

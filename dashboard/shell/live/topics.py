@@ -40,14 +40,14 @@ from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.messages.queries.replays.replay_list import build_replay_list
 from dashboard.overview.queries.charts import read_live_overview_points
-from dashboard.overview.queries.page import Overview, build_overview
+from dashboard.overview.queries.page import Overview, build_live_overview_numbers, build_overview
 from dashboard.overview.queries.totals import build_live_overview_values
 from dashboard.problems.queries.filters import MY_TEAMS, Filters
 from dashboard.problems.queries.open_problems import find_problem
 from dashboard.problems.queries.page import build_problem_list_page
 from dashboard.problems.queries.problem_page import build_problem_page
 from dashboard.queues.queries.charts import read_live_queue_chart_points
-from dashboard.queues.queries.page import build_queue_page
+from dashboard.queues.queries.page import build_live_queue_numbers, build_queue_page
 from dashboard.shell.list_registry import LISTS
 from dashboard.shell.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.shell.live.snapshot_watcher import JOBS
@@ -120,6 +120,11 @@ def _build_overview_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_m
     return page.build_live_view(read_live_overview_points(page, _get_text_param(params, "range"), now_ms))
 
 
+def _build_overview_numbers(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    broker_id, vhost = _parse_optional_broker_id(params), _get_text_param(params, "vhost")
+    return build_live_overview_numbers(rights, broker_id, vhost, now_ms)
+
+
 def _build_all_brokers_view(rights: Rights, _params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for all brokers and their totals."""
     page = _load_overview_page(rights, {}, now_ms)
@@ -183,6 +188,12 @@ def _build_queue_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: i
     )
     points = read_live_queue_chart_points(queue, {"range": span, "chart": chart}, now_ms)
     return build_queue_page(rights, queue, zone, now_ms).build_live_view(points, marks)
+
+
+def _build_queue_numbers(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    vhost, name = _get_text_param(params, "vhost"), _get_text_param(params, "name")
+    queue = find_queue(rights, _require_broker_id(params), vhost, name, now_ms)
+    return (build_live_queue_numbers(queue) if queue else None) or View({})
 
 
 def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
@@ -287,6 +298,8 @@ class Topic:
     brokers: Callable[[Params], frozenset[int] | None] = _get_subscribed_broker_ids
     # Whether the view depends on the user, and so can't be shared with other users.
     is_personal: Callable[[Params], bool] = lambda _params: False
+    # The cells of `view` that are quick to compute. After a poll, they are sent first.
+    numbers: TopicView | None = None
 
 
 TOPICS: dict[str, Topic] = {
@@ -294,7 +307,7 @@ TOPICS: dict[str, Topic] = {
     "explore": Topic(_build_charts_view, _get_broker_ids_in_chart),
     "dashboard": Topic(_build_dashboard_view, is_personal=_is_personal_dashboard),
     "fleet": Topic(_build_all_brokers_view),
-    "overview": Topic(_build_overview_view),
+    "overview": Topic(_build_overview_view, numbers=_build_overview_numbers),
     "problems": Topic(
         _build_problems_view, is_personal=lambda params: Filters.from_query_params(params).owner == MY_TEAMS
     ),
@@ -303,7 +316,7 @@ TOPICS: dict[str, Topic] = {
     "late": Topic(_build_stale_data_warning_view),
     "broker": Topic(_build_broker_view),
     "collector": Topic(lambda rights, _params, _zone, now_ms: build_status_page(rights, now_ms).build_live_view()),
-    "queue": Topic(_build_queue_view),
+    "queue": Topic(_build_queue_view, numbers=_build_queue_numbers),
     "queues": Topic(_build_view_function_for_list("queues")),
     "list": Topic(_build_list_view),
     "dead_letters": Topic(_build_view_function_for_list("dead_letters")),

@@ -35,7 +35,7 @@ _SLOW_READS_SHARE = 0.03
 # A slow read is dropped if no view has used it for two of the longest default poll intervals.
 _SLOW_READS_KEPT_MS = 120_000
 
-_Key = tuple[str, bytes, Hashable, int | None]
+_Key = tuple[str, bytes, Hashable, int | None, bool]
 
 
 class ViewCache:
@@ -51,7 +51,9 @@ class ViewCache:
         self._slow_reads: dict[tuple[Hashable, Hashable], CachedSlowQuery] = {}
         self._refresher: asyncio.Task[None] | None = None
 
-    async def get_view(self, topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo) -> View:
+    async def get_view(
+        self, topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo, *, only_numbers: bool = False
+    ) -> View:
         """Return the live data for a topic, reusing a recent result if there is one.
 
         Raises SubscriptionRefused or DatabaseError.
@@ -63,7 +65,7 @@ class ViewCache:
             self._tasks.clear()
         audience = build_permission_cache_key(rights, zone)
         user_id = rights.user_id if TOPICS[topic].is_personal(params) else None
-        key = (topic, msgspec.json.encode(params, order="sorted"), audience, user_id)
+        key = (topic, msgspec.json.encode(params, order="sorted"), audience, user_id, only_numbers)
         began_ms, task = self._tasks.get(key, (0, None))
         if task is None or (task.done() and now_ms - began_ms > _SHARED_MS):
             if self._batch is None or abs(now_ms - self._batch.now_ms) > _SHARED_MS:
@@ -71,8 +73,8 @@ class ViewCache:
                 # Views that are still waiting count too, so a process that has fallen behind saves work.
                 self._batch = Batch(now_ms, self._slow_reads, size=self._running)
             self._batch.add_page(audience)
-            compute = partial(compute_view, topic, params, rights, zone, self._batch)
-            work = run_in_thread(partial(self._turns.run, compute))
+            compute = partial(compute_view, topic, params, rights, zone, self._batch, only_numbers=only_numbers)
+            work = run_in_thread(partial(self._turns.run, compute), is_urgent=only_numbers)
             task = asyncio.get_running_loop().create_task(work)
             self._running += 1
             task.add_done_callback(self._on_view_computed)
@@ -127,11 +129,14 @@ def build_permission_cache_key(rights: Rights, zone: dt.tzinfo) -> Hashable:
     return rights.scopes, str(zone)
 
 
-def compute_view(topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo, batch: Batch) -> View:
+def compute_view(
+    topic: str, params: Mapping[str, Any], rights: Rights, zone: dt.tzinfo, batch: Batch, *, only_numbers: bool = False
+) -> View:
     """Compute the live data for a topic in the user's time zone. Raises SubscriptionRefused."""
     audience = build_permission_cache_key(rights, zone)
     with timezone.override(zone), batch.cache_check.activate(), batch.share_query_results(audience):
-        return TOPICS[topic].view(rights, params, zone, batch.now_ms)
+        build = (only_numbers and TOPICS[topic].numbers) or TOPICS[topic].view
+        return build(rights, params, zone, batch.now_ms)
 
 
 _views: WeakKeyDictionary[asyncio.AbstractEventLoop, ViewCache] = WeakKeyDictionary()

@@ -381,9 +381,8 @@ def test_queue_list_has_a_fixed_query_count() -> None:
         with CaptureQueriesContext(connection) as found:
             text(client, address)
         asked[address] = [
-            query["sql"] for query in found if "session" not in query["sql"] and "accounts_" not in query["sql"]
+            query["sql"] for query in found if "session" not in query["sql"] and '"accounts_' not in query["sql"]
         ]
-    # Brokers, firing alerts and two for owners. Each broker adds its snapshot, its findings and their age.
-    # The shell adds its queries, and one for a broker's polling.
-    assert len(asked["/queues"]) == 4 + 3 * 3 + 2
-    assert len(asked[one]) == 4 + 3 + 2 + 1
+    # Brokers and firing alerts, one cache check for each broker, and the shell's brokers.
+    assert len(asked["/queues"]) == 2 + 3 + 1
+    assert len(asked[one]) == 2 + 1 + 1 + 1

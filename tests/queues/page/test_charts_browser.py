@@ -1,4 +1,4 @@
-"""Browser test for the way from Overview's legend to a queue's stacked charts."""
+"""Browser tests for a queue's stacked charts."""
 
 from __future__ import annotations
 
@@ -12,6 +12,30 @@ from tests.support.warren.browser import sign_in_page
 from tests.support.warren.dashboard_server import DashboardServer
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+@pytest.mark.parametrize("width", [1440, 360])
+def test_rest_of_the_page_loads_without_moving_the_first_screen(page, shop_dashboard, any_broker, vhost, width):
+    any_broker.api("PUT", f"queues/{vhost}/work", {"durable": True})
+    page.set_viewport_size({"width": width, "height": 900})
+    page.emulate_media(reduced_motion="no-preference")
+    with page.expect_request("**/plotly.min*.js"):
+        page.goto(shop_dashboard.url)
+    sign_in_page(page, shop_dashboard)
+    held = []
+    page.route("**/queue/rest?*", lambda route: held.append(route))  # noqa: PLW0108 - Playwright needs a function
+    page.goto(f"{shop_dashboard.url}/brokers/1/queue?vhost={vhost}&name=work")
+    expect(page.locator(".kpis")).to_be_visible()
+    page.wait_for_selector("[data-chart=waiting] .main-svg")
+    read_tops = """() => [...document.querySelectorAll(".plot-card, #asked")]
+        .map((one) => one.getBoundingClientRect().top).map((top, _, all) => top - all[0])"""
+    before = page.evaluate(read_tops)
+    held[0].continue_()
+    page.wait_for_selector("[data-chart=lag] .main-svg")
+    expect(page.locator("#binding-summary")).to_have_text("Default exchange only")
+    assert page.evaluate(read_tops)[:2] == before[:2]
+    assert width < 1000 or page.evaluate(read_tops) == before
+    assert page.evaluate("document.getAnimations().filter((one) => one.effect.getTiming().iterations > 100)") == []
 
 
 def test_stacked_charts_share_a_cursor_and_receive_new_markers(

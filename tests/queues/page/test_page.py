@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import time
+from html import unescape
 from typing import Any
 from urllib.parse import urlencode
 
@@ -33,7 +34,7 @@ HOST = "rabbit.example"
 DETAIL = QueueDetail(
     type="quorum", durable=True, state="running", node="rabbit@secret-node", members=("rabbit@secret-node",)
 )
-PARTS = ["queue", "queue/points", "queue/asked", "queue/routing", "queue/settings", "queue/activity"]
+PARTS = ["queue", "queue/points", "queue/rest", "queue/asked", "queue/routing", "queue/settings", "queue/activity"]
 
 
 @pytest.fixture(autouse=True)
@@ -91,7 +92,7 @@ def address(broker: Broker, vhost: str = "mine", name: str = "orders", part: str
 
 def strip_volatile_values(answer: Any) -> str:
     """Return a page's HTML without CSRF tokens and timestamps."""
-    each_time = r'CSRFToken": "[^"]+"|csrfmiddlewaretoken" value="[^"]+"|\b1\d{12}\b'
+    each_time = r'CSRFToken": "[^"]+"|csrfmiddlewaretoken" value="[^"]+"|data-rendered-at="[^"]+"|\b1\d{12}\b'
     return re.sub(each_time, "", read_html(answer))
 
 
@@ -140,24 +141,27 @@ def test_dead_letters_of_unrelated_queues_are_not_counted() -> None:
     assert ">In orders.dlq<" in page
 
 
-def test_page_stacks_all_charts_and_subscribes_to_them() -> None:
-    broker = polled()
-    page = read_html(signed_in(make_user("a", Role.VIEWER)).get(address(broker, range="15m")))
-    told = extract_chart_data(page, "waiting")
-    assert re.findall(r'data-chart="(\w+)"', page) == ["waiting", "lag", "flow", "failures"]
-    assert told["window"]["range"] == "15m"
+def test_first_screen_and_the_rest_add_up_to_the_refreshed_page() -> None:
+    broker, client = polled(), signed_in(make_user("a", Role.VIEWER))
+    page = read_html(client.get(address(broker, range="15m")))
+    assert extract_chart_data(page, "waiting")["window"]["range"] == "15m"
     assert 'data-topic="queue"' in page
     assert "Keeping up" in page
-    assert "Based on " in page
+    rest = read_html(client.get(unescape(re.search('data-deferred="([^"]+)"', page)[1])))
+    assert extract_chart_data(rest, "lag")["window"]["range"] == "15m"
+    whole = read_html(client.get(address(broker, range="15m"), headers={"Warren-Refresh": "1"}))
+    charts = [re.findall(r'data-chart="(\w+)"', html) for html in (page, rest, whole)]
+    assert charts == [["waiting"], ["lag", "flow", "failures"], ["waiting", "lag", "flow", "failures"]]
+    assert ["Message outcomes" in html for html in (page, rest, whole)] == [False, True, True]
+    assert "Based on " in whole
 
 
-def test_only_the_first_chart_has_its_points_in_the_page() -> None:
+def test_first_chart_has_its_points_in_the_page() -> None:
     broker = polled()
     # Make the history a day old, because ranges are clipped to the stored history.
     Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 86_400_000)
     client = signed_in(make_user("a", Role.VIEWER))
     page = read_html(client.get(address(broker, range="24h")))
-    assert extract_chart_data(page, "lag")["points"] is None
     told = client.get(address(broker, part="queue/points", range="24h", chart="depth")).json()
     assert told["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert list(told["charts"]) == ["waiting"]

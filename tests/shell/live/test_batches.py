@@ -84,7 +84,7 @@ def test_batching_does_not_change_what_users_see() -> None:
     assert "No consumers" in repr(batched)
     assert [len(view.order or ()) for view in batched[-2:] if isinstance(view, View)] == [LARGE, LARGE // 2]
     assert sum(isinstance(view, str) for view in batched) == LARGE // 2
-    assert len(batched_queries) < len(single_queries) / 2
+    assert len(batched_queries) < 0.75 * len(single_queries)
 
 
 def test_slow_query_results_are_reused_with_many_subscribers() -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlparse
 
@@ -23,6 +25,7 @@ from dashboard.shell.live.socket import TRY_AGAIN_LATER
 from dashboard.shell.live.topics import Topic
 from tests.shell.live.client import ClientView, Socket, make_session_client, open_socket
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.waiting import scale_timeout
 
 pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("live_db")]
 
@@ -68,6 +71,30 @@ async def test_socket_sends_full_state_then_changes() -> None:
     assert change["op"] == "change"
     assert not any(key.startswith(f"b.{other.pk}.") for key in change["cells"])
     assert f"b.{broker.pk}.queues" not in change["cells"]
+    await socket.leave()
+
+
+@pytest.mark.parametrize("topic", ["queue", "overview"])
+async def test_numbers_do_not_wait_for_text(topic, monkeypatch) -> None:
+    broker = await poll_broker()
+    socket = await open_socket(await make_viewer())
+    await socket.subscribe(topic, {"broker": broker.pk, "vhost": "shop", "name": "orders", "range": "1h"})
+    state = await socket.receive_frame()
+    [ready] = [key for key in state["cells"] if key.endswith(".ready") and key.startswith(("q.", "b."))]
+    proceed, original = threading.Event(), topics.TOPICS[topic]
+
+    def build_slowly(*arguments):
+        assert proceed.wait(scale_timeout(20))
+        return original.view(*arguments)
+
+    monkeypatch.setitem(topics.TOPICS, topic, replace(original, view=build_slowly))
+    await poll_broker(6, broker)
+    numbers = await socket.receive_until(ready, "6")
+    assert numbers["at_ms"] > state["at_ms"]
+    proceed.set()
+    text = await socket.receive_frame()
+    assert text["charts"]
+    assert ready not in text.get("cells", {})
     await socket.leave()
 
 

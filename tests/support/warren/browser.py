@@ -137,7 +137,7 @@ def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callabl
     made: list[BrowserContext] = []
 
     def make_context(**options: Any) -> BrowserContext:
-        # Without a GPU, the endless animations of the live indicator and of loading charts take CPU time from the page.
+        # Without a GPU, the animations of loading charts take CPU time from the page.
         defaults = {"viewport": {"width": 1280, "height": 800}, "reduced_motion": "reduce"}
         context = browser.new_context(**defaults | options)
         context.set_default_timeout(TIMEOUT_MS)

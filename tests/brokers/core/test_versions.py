@@ -1,0 +1,76 @@
+"""One query checks all caches, and no cache outlives a change."""
+
+import threading
+from contextlib import suppress
+
+import pytest
+from django.db import connection, transaction
+
+from brokers.alerts.compiled_rule import load_enabled_rules
+from brokers.core.versions import check_caches_once
+from brokers.findings.current import get_current_findings
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.teams.models import Team
+from brokers.teams.ownership import load_owners
+from tests.support.builders import append_snapshot, make_broker, snapshot_queue
+
+pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
+
+
+def list_teams():
+    return [team.name for team in load_owners().teams.values()]
+
+
+def run_elsewhere(function):
+    thread = threading.Thread(target=lambda: (function(), connection.close()))
+    thread.start()
+    thread.join()
+
+
+def test_unchanged_caches_cost_one_query(clock, django_assert_num_queries):
+    broker = make_broker()
+    append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("/", "orders", ready=1)]})
+
+    def read_all():
+        return get_latest_snapshot(broker.pk), get_current_findings(broker.pk), load_enabled_rules(), list_teams()
+
+    first = read_all()
+    with django_assert_num_queries(1), check_caches_once():
+        assert read_all() == read_all() == first
+
+
+def test_own_write_applies_at_once_and_another_within_a_second(clock):
+    with check_caches_once():
+        assert list_teams() == []
+        Team.objects.create(name="a")
+        assert list_teams() == ["a"]
+        run_elsewhere(lambda: Team.objects.create(name="b"))
+        with check_caches_once():
+            assert list_teams() == ["a", "b"]
+        run_elsewhere(lambda: Team.objects.create(name="c"))
+        clock.advance(1.1)
+        assert list_teams() == ["a", "b", "c"]
+
+
+def test_write_that_is_rolled_back_leaves_no_trace():
+    with check_caches_once():
+        with suppress(ZeroDivisionError), transaction.atomic():
+            Team.objects.create(name="a")
+            assert list_teams() == ["a"]
+            raise ZeroDivisionError
+        assert list_teams() == []
+
+
+def test_latest_snapshot_never_goes_back():
+    broker = make_broker()
+
+    def poll(ready):
+        append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("/", "orders", ready=ready)]})
+        return get_latest_snapshot(broker.pk)
+
+    poll(1)
+    with check_caches_once():
+        first = get_latest_snapshot(broker.pk)
+        run_elsewhere(lambda: poll(2))
+        assert get_latest_snapshot(broker.pk).snapshot_id > first.snapshot_id
