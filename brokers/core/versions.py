@@ -3,6 +3,9 @@
 Each cache declares a `Version`. Within `check_caches_once`, the first use of any cache reads every version, and later
 uses need no query. Elsewhere, each use reads its own version.
 
+Versions that were read earlier can only confirm a cache. Before a cache is loaded, all of them are read again, so that
+new rows are never stored under an old version, or combined with another cache's old rows.
+
 Permissions and masking rules are never cached.
 """
 
@@ -63,21 +66,24 @@ class CacheCheck:
         finally:
             _active.reset(token)
 
-    def read(self, wanted: Sequence[Version], broker_id: int) -> list[Any]:
+    def read(self, wanted: Sequence[Version], broker_id: int, expected: list[Any] | None) -> list[Any]:
         def get_key(version: Version) -> tuple[Version, int]:
             return version, broker_id if version.is_per_broker else 0
 
         if clock.monotonic() - self._read_at > _MAX_AGE_S:
             self._values, self._read_at = {}, clock.monotonic()
         values = self._values
-        if any(get_key(version) not in values for version in wanted):
-            if self._has_written and connection.in_atomic_block:
-                # The transaction may be rolled back.
-                return _fetch_versions(wanted, broker_id)
-            others = [one for one in _all if broker_id or not one.is_per_broker]
-            missing = [one for one in dict.fromkeys([*others, *wanted]) if get_key(one) not in values]
-            values.update(zip(map(get_key, missing), _fetch_versions(missing, broker_id), strict=True))
-        return [values[get_key(version)] for version in wanted]
+        known = [values[key] for key in map(get_key, wanted) if key in values]
+        if len(known) == len(wanted) and expected in (None, known):
+            return known
+        if self._has_written and connection.in_atomic_block:
+            # The transaction may be rolled back.
+            self.forget()
+            return _fetch_versions(wanted, broker_id)
+        every = [one for one in _all if broker_id or not one.is_per_broker or one in wanted]
+        fetched = dict(zip(map(get_key, every), _fetch_versions(every, broker_id), strict=True))
+        self._values = self._values | fetched
+        return [fetched[get_key(version)] for version in wanted]
 
     def forget(self) -> None:
         self._values = {}
@@ -114,8 +120,8 @@ def cache_until_changed(*versions: Version) -> Callable[[Callable[P, T]], Callab
         @functools.wraps(load)
         def get(*args: P.args, **kwargs: P.kwargs) -> T:
             broker_id: Any = args[0] if args else 0
-            current = _read_versions(versions, broker_id)
             cached = cache.get(broker_id)
+            current = _read_versions(versions, broker_id, expected=cached[0] if cached else [])
             if cached is None or cached[0] != current:
                 cached = cache[broker_id] = current, load(*args, **kwargs)
             return cached[1]
@@ -125,9 +131,9 @@ def cache_until_changed(*versions: Version) -> Callable[[Callable[P, T]], Callab
     return decorate
 
 
-def _read_versions(versions: Sequence[Version], broker_id: int) -> list[Any]:
+def _read_versions(versions: Sequence[Version], broker_id: int, expected: list[Any] | None = None) -> list[Any]:
     check = _active.get()
-    return check.read(versions, broker_id) if check else _fetch_versions(versions, broker_id)
+    return check.read(versions, broker_id, expected) if check else _fetch_versions(versions, broker_id)
 
 
 def _fetch_versions(versions: Sequence[Version], broker_id: int) -> list[Any]:

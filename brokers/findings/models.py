@@ -100,7 +100,7 @@ class Occurrence(models.Model):
         return ProblemIdentity(self.broker_id, self.kind, self.vhost, self.name, self.code)
 
 
-# Two records belong to no detector, and have no findings. One is for the whole run that follows a poll, and its
+# Two records belong to no detector, and have no findings. One is for the whole run on the latest poll, and its
 # `began_ms` is the time of that poll. The other is for the recording of occurrences.
 POLL_RECORD = "poll"
 TRACKING_RECORD = "tracking"
@@ -117,7 +117,7 @@ class DetectorRecord(models.Model):
     # The last run raised or hung.
     failed = models.BooleanField(default=False)
     due_ms = models.BigIntegerField(default=0)
-    # The start of the last run. A detector that follows each poll stores it only with a new result.
+    # The start of the last run. A detector that reads the latest poll stores it only with a new result.
     began_ms = models.BigIntegerField(default=0)
     # The start of the first and the last successful run. `POLL_RECORD` has the last one for its detectors.
     first_checked_ms = models.BigIntegerField(null=True)

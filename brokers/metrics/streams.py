@@ -9,10 +9,12 @@ from dataclasses import dataclass, field
 from django.db.models import Q
 
 from brokers.core.by_broker import BrokerCache
+from brokers.core.versions import Version
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import ObjectRevision
 from brokers.registry.slots import BATCH, iter_objects
 
+_REVISION = Version(ObjectRevision, "value", where="broker_id = %s")
 _MARK = b'"type":"stream"'
 
 
@@ -49,7 +51,7 @@ def select_stream_ids(broker_id: int, slots: Sequence[int]) -> frozenset[int]:
 
 
 def _refresh_cache(broker_id: int, cache: _StreamCache) -> None:
-    revision = ObjectRevision.objects.filter(broker_id=broker_id).values_list("value", flat=True).first() or 0
+    revision = _REVISION.read(broker_id) or 0
     if revision == cache.revision:
         return
     changed = Q(revision__gt=cache.revision) if cache.revision else Q(gone_ms=None)

@@ -1,6 +1,7 @@
-"""Keeps the most recently read snapshot payloads, sample times and blocks. They never change once stored.
+"""Keeps the most recently read snapshot payloads, sample times and blocks.
 
-One page reads the same few of them for its tiles, its status and its charts.
+One page reads the same few of them for its tiles, its status and its charts. Once stored, they change only by losing
+expired objects, whose slots are never used again.
 """
 
 from __future__ import annotations

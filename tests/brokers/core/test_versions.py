@@ -7,10 +7,16 @@ import pytest
 from django.db import connection, transaction
 
 from brokers.alerts.compiled_rule import load_enabled_rules
+from brokers.core.clock import now_ms
 from brokers.core.versions import check_caches_once
 from brokers.findings.current import get_current_findings
+from brokers.findings.health.models import Expectation
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection import after_poll
+from brokers.problems.detection.expectations.storage import delete_expectations, replace_expectation
+from brokers.problems.tasks import track
+from brokers.registry.details import QueueDetail
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
@@ -60,6 +66,40 @@ def test_write_that_is_rolled_back_leaves_no_trace():
             assert list_teams() == ["a"]
             raise ZeroDivisionError
         assert list_teams() == []
+
+
+def test_new_rows_are_not_cached_under_an_old_version(clock):
+    clock.freeze()
+    with check_caches_once():
+        load_enabled_rules()
+        run_elsewhere(lambda: (Team.objects.create(name="a"), list_teams()))
+        list_teams()
+    Team.objects.all().delete()
+    assert list_teams() == []
+
+
+def test_expectation_that_is_removed_during_detection_no_longer_applies(clock, monkeypatch):
+    clock.freeze()
+    broker, read_snapshot = make_broker(), after_poll.get_latest_snapshot
+    down = snapshot_queue("/", "orders", detail=QueueDetail(type="classic", state="down"), ready=5, consumers=0)
+
+    def poll_and_detect():
+        clock.advance(20)
+        append_snapshot(broker, {Kind.QUEUE: [down]}, at_ms=now_ms())
+        track()
+        return get_current_findings(broker.pk).findings
+
+    def undo_meanwhile(broker_id):
+        snapshot = read_snapshot(broker_id)
+        run_elsewhere(lambda: delete_expectations(list(Expectation.objects.all())))
+        return snapshot
+
+    [finding] = [poll_and_detect() for _ in range(8)][-1]
+    target = {name: getattr(finding, name) for name in ("kind", "vhost", "name", "code", "title", "severity")}
+    replace_expectation(Expectation(broker=broker, origin="user", who="maya", at_ms=now_ms(), recurring=True, **target))
+    assert poll_and_detect()[0].verdict
+    monkeypatch.setattr(after_poll, "get_latest_snapshot", undo_meanwhile)
+    assert not poll_and_detect()[0].verdict
 
 
 def test_latest_snapshot_never_goes_back():
