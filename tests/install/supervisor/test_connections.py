@@ -111,12 +111,14 @@ def test_postgresql_connection_is_reused_until_it_breaks_or_is_old(clock):
     cluster = make_cluster()
     settings = connection.settings_dict | dj_database_url.parse(cluster.create_database(), conn_max_age=60)
 
-    def serve_request(sql="SELECT pg_backend_pid()"):
+    def serve_request(sql="SELECT pg_backend_pid()", *, open_cursor=PostgresWrapper.cursor, is_finished=True):
         wrapper = PostgresWrapper(settings | {"OPTIONS": {}}, "request")
-        with wrapper.cursor() as cursor:
+        with open_cursor(wrapper) as cursor:
             cursor.execute(sql)
             [pid] = cursor.fetchone()
-        wrapper.release()
+            if is_finished:
+                cursor.close()
+            wrapper.release()
         return pid
 
     try:
@@ -126,6 +128,8 @@ def test_postgresql_connection_is_reused_until_it_breaks_or_is_old(clock):
         pids.append(serve_request())
         clock.advance(60)
         pids += [serve_request(), serve_request("SELECT pg_backend_pid(); BEGIN"), serve_request()]
+        for is_finished in (True, False, True):
+            pids.append(serve_request(open_cursor=PostgresWrapper.chunked_cursor, is_finished=is_finished))
     finally:
         cluster.remove()
-    assert [pids.index(pid) for pid in pids] == [0, 0, 2, 3, 3, 5]
+    assert [pids.index(pid) for pid in pids] == [0, 0, 2, 3, 3, 5, 5, 5, 8]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any, ClassVar
+from weakref import WeakSet
 
 import psycopg
 from django.db.backends.postgresql import base
@@ -23,9 +24,15 @@ class DatabaseWrapper(ReusedConnections, base.DatabaseWrapper):
     # By host and port, so that the result outlives the connection.
     _pooled: ClassVar[dict[tuple[str, str], bool]] = {}
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._server_cursors: WeakSet[psycopg.ServerCursor[Any]] = WeakSet()
+
     def chunked_cursor(self) -> CursorWrapper:
         if self.in_atomic_block or not self._is_behind_pooler():
-            return super().chunked_cursor()
+            cursor = super().chunked_cursor()
+            self._server_cursors.add(cursor.cursor)
+            return cursor
         return self.cursor()
 
     def is_responding(self, connection: Any) -> bool:
@@ -37,7 +44,8 @@ class DatabaseWrapper(ReusedConnections, base.DatabaseWrapper):
 
     def prepare_for_reuse(self) -> bool:
         is_idle = self.connection.info.transaction_status == TransactionStatus.IDLE
-        return bool(is_idle and self.connection.autocommit)
+        # A partly read cursor stays open on the server, and the next thread would use its name again.
+        return bool(is_idle and self.connection.autocommit and all(cursor.closed for cursor in self._server_cursors))
 
     def _is_behind_pooler(self) -> bool:
         server = (self.settings_dict["HOST"], self.settings_dict["PORT"])
