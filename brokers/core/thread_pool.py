@@ -25,6 +25,7 @@ class ThreadPool(Executor):
         self._max_threads, self._name, self._idle_s = max_threads, name, idle_s
         self._lock = threading.Lock()
         self._queue: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
+        self._urgent: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._threads: set[threading.Thread] = set()
         # Setting one of these wakes its thread.
         self._idle: list[threading.Event] = []
@@ -34,12 +35,12 @@ class ThreadPool(Executor):
         return self.enqueue(partial(function, *args, **kwargs))
 
     def enqueue(self, work: Callable[[], T], *, is_urgent: bool = False) -> Future[T]:
-        """Urgent work goes to the front of the queue."""
+        """Urgent work starts before any other work that is queued."""
         future: Future[T] = Future()
         with self._lock:
             if self._is_shut_down:
                 raise RuntimeError("The thread pool is shut down.")
-            self._queue.insert(0 if is_urgent else len(self._queue), (future, work))
+            (self._urgent if is_urgent else self._queue).append((future, work))
             if self._idle:
                 self._idle.pop().set()
             elif len(self._threads) < self._max_threads:
@@ -51,7 +52,7 @@ class ThreadPool(Executor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         with self._lock:
             self._is_shut_down = True
-            canceled = [self._queue.popleft()[0] for _ in range(len(self._queue) if cancel_futures else 0)]
+            canceled = [future for future, _ in iter(self._take_next, None)] if cancel_futures else []
             while self._idle:
                 self._idle.pop().set()
             threads = list(self._threads)
@@ -59,6 +60,10 @@ class ThreadPool(Executor):
             future.cancel()
         for thread in threads if wait else ():
             thread.join()
+
+    def _take_next(self) -> tuple[Future[Any], Callable[[], Any]] | None:
+        queue = self._urgent or self._queue
+        return queue.popleft() if queue else None
 
     def _work(self) -> None:
         try:
@@ -71,7 +76,7 @@ class ThreadPool(Executor):
         """Return False if this thread should end. A function of its own, so that an idle thread holds no result."""
         wake = threading.Event()
         with self._lock:
-            work = self._queue.popleft() if self._queue else None
+            work = self._take_next()
             if work is None and not self._is_shut_down:
                 self._idle.append(wake)
             elif work is None:

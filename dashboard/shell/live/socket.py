@@ -282,13 +282,15 @@ class LiveSocket:
             subscription.text = None
             view = text.result()
         if subscription.is_text_outdated:
+            # Text that is still being computed predates this poll. Its numbers are replaced here when it is done.
             subscription.is_text_outdated = subscription.text is not None
-            subscription.numbers = await get_view(only_numbers=True)
+            numbers = await get_view(only_numbers=True)
             if subscription.text is None:
                 subscription.text = asyncio.create_task(get_view())
                 subscription.text.add_done_callback(partial(self._on_text_computed, subscription))
-        numbers = subscription.numbers
-        return cache.frames.apply_numbers(view, numbers) if numbers and numbers.at_ms > view.at_ms else view
+            if numbers.cells and numbers.at_ms >= view.at_ms:
+                return cache.frames.apply_numbers(view, numbers)
+        return view
 
     def _on_text_computed(self, subscription: Subscription, text: asyncio.Task[View]) -> None:
         if not text.cancelled():
@@ -324,7 +326,7 @@ class LiveSocket:
 
     async def _authenticate(self) -> bool:
         """Reload the user's permissions. Return False if the session has ended."""
-        epoch, rights = await run_in_thread(self._load_permissions)
+        epoch, rights = await run_in_thread(self._load_permissions, is_urgent=True)
         self._looked = clock.monotonic()
         self._epoch = epoch
         self._newest_epoch = max(self._newest_epoch, epoch)

@@ -39,8 +39,7 @@ class Subscription:
     # The sequence number of the unacknowledged frame.
     unacked: int | None = None
     due: bool = True
-    # For a topic with `numbers`: the latest ones, and the whole view while it is being computed.
-    numbers: View | None = None
+    # For a topic with `numbers`: the whole view while it is being computed.
     text: Task[View] | None = None
     is_text_outdated: bool = False
     # Incremented when the tab is shown again, so that views started earlier are discarded.
@@ -52,7 +51,7 @@ class Subscription:
     def drop_text(self) -> None:
         if self.text is not None:
             self.text.cancel()
-        self.numbers = self.text = None
+        self.text = None
 
 
 class Subscriptions:

@@ -1,6 +1,7 @@
 """The thread pool whose idle threads end."""
 
 import threading
+from functools import partial
 
 import pytest
 
@@ -24,6 +25,16 @@ def test_no_work_is_lost_while_threads_end():
     pool = ThreadPool(3, "brief", idle_s=0)
     futures = [pool.submit(int, number) for number in range(2000)]
     assert [future.result(scale_timeout(10)) for future in futures] == list(range(2000))
+
+
+def test_urgent_work_starts_first_and_keeps_its_order():
+    pool, proceed, order = ThreadPool(1, "urgent"), threading.Event(), []
+    pool.enqueue(lambda: proceed.wait(scale_timeout(10)), is_urgent=True)
+    for name in ("text", "first", "second"):
+        pool.enqueue(partial(order.append, name), is_urgent=name != "text")
+    proceed.set()
+    pool.shutdown()
+    assert order == ["first", "second", "text"]
 
 
 def test_shutdown_finishes_running_work_and_cancels_the_rest():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import threading
 import time
 from dataclasses import replace
@@ -14,6 +15,7 @@ from asgiref.sync import sync_to_async
 from channels.security.websocket import OriginValidator
 from django.db import OperationalError, transaction
 
+from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
@@ -77,10 +79,13 @@ async def test_socket_sends_full_state_then_changes() -> None:
 @pytest.mark.parametrize("topic", ["queue", "overview"])
 async def test_numbers_do_not_wait_for_text(topic, monkeypatch) -> None:
     broker = await poll_broker()
+    # Another broker's later poll must not hide this broker's numbers.
+    await sync_to_async(lambda: store_snapshot(make_broker(), 1, at_ms=now_ms() + 30_000))()
     socket = await open_socket(await make_viewer())
-    await socket.subscribe(topic, {"broker": broker.pk, "vhost": "shop", "name": "orders", "range": "1h"})
+    queue = {"broker": broker.pk, "vhost": "shop", "name": "orders"} if topic == "queue" else {}
+    await socket.subscribe(topic, queue | {"range": "1h"})
     state = await socket.receive_frame()
-    [ready] = [key for key in state["cells"] if key.endswith(".ready") and key.startswith(("q.", "b."))]
+    [ready] = [key for key in state["cells"] if re.fullmatch(rf"[qb]\.{broker.pk}\.(\w+\.)?ready", key)]
     proceed, original = threading.Event(), topics.TOPICS[topic]
 
     def build_slowly(*arguments):
@@ -90,11 +95,10 @@ async def test_numbers_do_not_wait_for_text(topic, monkeypatch) -> None:
     monkeypatch.setitem(topics.TOPICS, topic, replace(original, view=build_slowly))
     await poll_broker(6, broker)
     numbers = await socket.receive_until(ready, "6")
-    assert numbers["at_ms"] > state["at_ms"]
     proceed.set()
     text = await socket.receive_frame()
     assert text["charts"]
-    assert ready not in text.get("cells", {})
+    assert not {key for key in numbers["cells"] if not key.endswith(".age")} & text.get("cells", {}).keys()
     await socket.leave()
 
 
