@@ -11,7 +11,6 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-import msgspec
 import numpy as np
 
 from brokers.core.text import formats
@@ -29,7 +28,7 @@ from dashboard.common.queues.verdicts import FOUND_STATES
 EVIDENCE_MS = 300_000
 EVIDENCE_METRICS = ("ready",)
 _MOST_DESCRIPTIONS = 1_000
-_descriptions: dict[bytes, tuple[str, str, str]] = {}
+_descriptions: dict[str, tuple[str, str, str]] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,8 +156,8 @@ def _explain_why_metrics_are_missing(around: QueueContext) -> tuple[str, str]:
 
 
 def _get_description(detail: QueueDetail, around: QueueContext, judged: StateWithMetrics) -> tuple[str, str, str]:
-    """The text is built again only if its inputs have changed. Once encoded, NaN equals NaN."""
-    key = msgspec.msgpack.encode((detail, judged, around.full, around.failure, around.collected))
+    """The text is built again only if its inputs have changed. As text, NaN equals NaN."""
+    key = repr((detail, judged, around.full, around.failure, around.collected))
     if (description := _descriptions.get(key)) is None:
         if len(_descriptions) >= _MOST_DESCRIPTIONS:
             _descriptions.clear()
