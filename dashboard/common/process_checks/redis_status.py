@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 import threading
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from functools import cache
 
 from django.conf import settings
 
 from brokers.core import clock
+from brokers.core.thread_pool import ThreadPool
 from brokers.polling import clock_reset
 from brokers.polling.state import BrokerState
 from dashboard.common.process_checks.finding import Finding
@@ -36,7 +37,7 @@ class RedisStatus:
 class _StatusCache:
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._pool = ThreadPoolExecutor(1, "redis-status")
+        self._pool = ThreadPool(1, "redis-status")
         self._pending: Future[None] | None = None
         self._checked_at = -math.inf
         self._status: RedisStatus | None = None
