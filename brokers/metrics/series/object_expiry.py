@@ -16,6 +16,7 @@ from django.db import transaction
 from brokers.core.by_broker import BrokerCache
 from brokers.core.clock import HOUR_MS
 from brokers.metrics.series import blocks
+from brokers.metrics.series.blob_cache import clear_blob_cache
 from brokers.metrics.series.columns import CorruptBlockError
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
@@ -71,6 +72,7 @@ def delete_batch_of_expired_objects(broker_id: int, retention: Retention, now_ms
     BrokerObject.objects.filter(id__in=[row_id for row_id, *_ in objects]).delete()
     for (kind, group), (began_ms, ended_ms) in lives.items():
         _prune_deleted_objects_from_blocks(broker_id, kind, group, began_ms, ended_ms)
+        clear_blob_cache()
     return len(objects)
 
 
