@@ -361,7 +361,7 @@ def test_picker_searches_objects_by_name(viewer: Client) -> None:
 
 def test_queue_charts_have_a_link_to_the_charts_page(viewer: Client) -> None:
     broker = make_polled_broker()
-    shown = viewer.get(f"/brokers/{broker.pk}/queue?{urlencode({'vhost': 'mine', 'name': 'orders', 'range': '15m'})}")
+    shown = viewer.get(f"/brokers/{broker.pk}/queue?vhost=mine&name=orders&range=15m", headers={"Warren-Refresh": "1"})
     links = [html.unescape(link) for link in re.findall(r'href="([^"]+)" +data-tip="Explore"', read_html(shown))]
     assert len(links) == 4
     explored = html.unescape(read_html(viewer.get(links[0])))

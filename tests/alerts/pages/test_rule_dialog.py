@@ -32,7 +32,8 @@ def admin():
 
 
 def open_dialog(client, shop, chart="Depth") -> Page:
-    return Page.open(client, f"/brokers/{shop.pk}/queue", vhost="v", name=NAME).follow(f"Alert rule: {chart}")
+    page = Page.open(client, f"/brokers/{shop.pk}/queue", vhost="v", name=NAME)
+    return page.follow("Show the details").follow(f"Alert rule: {chart}")
 
 
 def test_each_chart_creates_a_rule_for_its_metric_and_only_this_queue(shop, admin):

@@ -161,7 +161,7 @@ def test_queue_chart_has_the_firing_threshold_and_passes_on_its_usual_range(shop
     )
     build_alert(shop, firing, clock.now_ms(), None).save()
     client = signed_in(user)
-    card = client.get(build_queue_url(1, "mine", "orders")).context["charts"]["lag"]
+    card = client.get(build_queue_url(1, "mine", "orders") + "&chart=lag").context["charts"]["lag"]
     assert [line.text for line in card.figure.thresholds] == ["Alert rule above 45 s"]
     url = f"/dashboards/add-panel?{card.explore_url.partition('?')[2]}"
     assert "no usual range yet" in client.post(url, {"name": "New"}, follow=True).text

@@ -50,7 +50,8 @@ def test_sporadic_loss_is_one_problem_whose_ending_has_the_count(shop: ScriptedB
 def test_card_says_lost_only_with_a_finding(shop: ScriptedBroker, is_temporary: bool) -> None:
     queue = shop.declare("refunds", auto_delete=is_temporary)
     findings = shop.run(7, lambda: exceed_delivery_limit(shop, queue)).findings
-    page = signed_in(make_user("maya", Role.VIEWER)).get(build_queue_url(shop.row.pk, "v", "refunds")).text
+    client = signed_in(make_user("maya", Role.VIEWER))
+    page = client.get(f"/brokers/{shop.row.pk}/queue/rest?vhost=v&name=refunds").text
     assert bool(findings) != is_temporary
     assert f"{'not dead-lettered' if is_temporary else 'lost'} (no dead-letter exchange)" in page
 

@@ -147,7 +147,7 @@ def test_first_screen_and_the_rest_add_up_to_the_refreshed_page() -> None:
     assert extract_chart_data(page, "waiting")["window"]["range"] == "15m"
     assert 'data-topic="queue"' in page
     assert "Keeping up" in page
-    rest = read_html(client.get(unescape(re.search('data-deferred="([^"]+)"', page)[1])))
+    rest = read_html(client.get(unescape(re.search('data-deferred="(/[^"]+)"', page)[1])))
     assert extract_chart_data(rest, "lag")["window"]["range"] == "15m"
     whole = read_html(client.get(address(broker, range="15m"), headers={"Warren-Refresh": "1"}))
     charts = [re.findall(r'data-chart="(\w+)"', html) for html in (page, rest, whole)]

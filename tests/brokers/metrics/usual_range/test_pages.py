@@ -78,6 +78,7 @@ def test_rule_based_on_the_usual_range_can_be_saved(admin):
 def test_list_form_and_queue_show_the_effective_threshold(admin):
     shop = make_shop(time_lag=[[8]])
     rule = Rule.objects.create(name="Lag", kind="queue", measure="time_lag", usual=True, above=10, changed_ms=1)
-    assert "Effective threshold: 10 min." in get_page_text(admin.get(f"/brokers/{shop.pk}/queue?vhost=v&name=orders"))
+    details = admin.get(f"/brokers/{shop.pk}/queue/rest?vhost=v&name=orders")
+    assert "Effective threshold: 10 min." in get_page_text(details)
     assert "Effective threshold: at least 10 min." in get_page_text(admin.get(f"/alerts/rules/{rule.pk}"))
     assert admin.get("/alerts/rules").context["rules"][0].fires.noise_floor == "Effective threshold: at least 10 min."
