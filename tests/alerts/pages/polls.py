@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import time
 
+from django.db import transaction
+
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
+from brokers.problems.detection.after_poll import detect_after_poll
+from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from brokers.registry.models import Broker
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
@@ -22,12 +26,16 @@ def begin(management_url: str) -> None:
 
 
 def go_on(lag: float, polls: int) -> None:
-    """Store the next polls, and evaluate the rules after each."""
+    """Store the next polls, and evaluate the rules and record the problems after each."""
     broker = Broker.objects.get()
     for _ in range(polls):
         last_ms = Snapshot.objects.order_by("-id").values_list("at_ms", flat=True)[0]
-        _store(broker, last_ms + EVERY_MS, lag)
-        evaluate_rules(broker.pk)
+        # Otherwise, the server's own poll of the unreachable broker could come between these steps.
+        with transaction.atomic():
+            _store(broker, last_ms + EVERY_MS, lag)
+            evaluate_rules(broker.pk)
+            detect_after_poll(broker.pk, last_ms + EVERY_MS)
+            record_new_and_resolved_problems(last_ms + EVERY_MS)
 
 
 def _store(broker: Broker, at_ms: int, lag: float, *, every_ms: int = EVERY_MS) -> None:

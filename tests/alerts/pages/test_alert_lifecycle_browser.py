@@ -63,7 +63,7 @@ def test_new_rule_fires_is_silenced_and_resolves(
 
     page.goto(f"{server.url}/problems")
     expect(row).to_be_visible()
-    polls(server, "go_on(5, 14)")
+    polls(server, "go_on(5, 30)")
     expect(row).to_have_count(0)
     page.locator("#main").get_by_role("link", name="History").click()
     expect(page.get_by_role("row").filter(has_text="payments.capture").first).to_contain_text("Resolved")
