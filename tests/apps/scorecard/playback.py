@@ -27,6 +27,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, tasks
 from brokers.polling.models import PollState
+from brokers.problems.tasks import poll
 from brokers.rabbitmq.http import client as http
 from brokers.registry import services
 from dashboard.accounts.models import Role
@@ -134,7 +135,7 @@ def _call_api(client: Client, method: str, path: str, body: Any) -> Any:
 def _poll(broker_id: int, now_ms: int, due_s: dict[str, float], at_s: float) -> None:
     PollState.objects.filter(broker_id=broker_id).update(next_due_ms=now_ms)
     if claim := claims.claim_poll(broker_id, now_ms):
-        tasks.poll(broker_id, claim.token)
+        poll(broker_id, claim.token)
     # A recorded response costs nothing, so the polling budget would allow a refresh after every poll.
     if due_s["definitions"] <= at_s and (claim := claims.claim_poll(broker_id, now_ms, claims.PollType.DEFINITIONS)):
         due_s["definitions"] = at_s + 30
