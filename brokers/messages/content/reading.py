@@ -6,13 +6,14 @@ they publish the original bytes.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from django.utils.functional import cached_property
 
+from brokers.core import clock
 from brokers.messages.content.decoding.body import Body, BodyForm, decode_body
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.decoding.values import Binary, encode_json
@@ -40,6 +41,7 @@ __all__ = [
     "MASKED_HEADER",
     "Content",
     "ContentReader",
+    "iter_with_reader",
     "load_content_reader",
     "validate_message_is_unmasked",
 ]
@@ -53,6 +55,10 @@ MASKED_EXPORT: Final = (
 _TYPE_HEADERS: Final = tuple(dict.fromkeys((b"type", *TYPE_HEADERS, b"messageType", b"X-Protobuf-Message")))
 _SOURCE_QUEUE: Final = b"x-first-death-queue"
 _HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
+# An export's batch ends at either limit.
+_BATCH_MESSAGES, _BATCH_S = 500, 1.0
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +70,7 @@ class ContentReader:
 
     settings: ContentSettings = ContentSettings()  # noqa: RUF009 - immutable
     queue: str = ""
+    is_revealed: bool = False
 
     @property
     def version(self) -> str:
@@ -104,15 +111,27 @@ class ContentReader:
 
         Unmasked content may only be shown to users through `dashboard.messages.actions.reveal`.
         """
-        return replace(self, settings=replace(self.settings, rules=NO_RULES, version=f"{self.version}-revealed"))
+        settings = replace(self.settings, rules=NO_RULES, version=f"{self.version}-revealed")
+        return replace(self, settings=settings, is_revealed=True)
 
 
 def load_content_reader(queue: str = "") -> ContentReader:
     """Create a `ContentReader` with the current schemas and masking rules.
 
-    Call this once per request or job, so that changes to the settings take effect.
+    Call this once per request or job, so that changes to the settings take effect. Exports use `iter_with_reader`.
     """
     return ContentReader(load_settings(), queue)
+
+
+def iter_with_reader(messages: Iterable[T], reader: ContentReader) -> Iterator[tuple[T, ContentReader]]:
+    """Pair each message with a reader that is reloaded for each batch, so that a new masking rule applies."""
+    left, ends_at = 0, 0.0
+    for message in messages:
+        if not reader.is_revealed and (left <= 0 or clock.monotonic() >= ends_at):
+            reader = load_content_reader(reader.queue)
+            left, ends_at = _BATCH_MESSAGES, clock.monotonic() + _BATCH_S
+        left -= 1
+        yield message, reader
 
 
 class Content:

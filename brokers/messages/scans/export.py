@@ -12,7 +12,7 @@ import msgspec
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import iter_with_reader, load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, ScanIndex
 from brokers.messages.scans.segments import iter_messages
@@ -45,8 +45,8 @@ class ScanExport:
 
     def iter_pieces(self) -> Iterator[bytes]:
         """Yield whole lines, masked and in queue order. Raises ScanUnavailableError."""
-        reader, piece = load_content_reader(self.scan.queue), bytearray()
-        for message in iter_messages(self.scan, self.index, self.index.list_rows(self._exported)):
+        messages, piece = iter_messages(self.scan, self.index, self.index.list_rows(self._exported)), bytearray()
+        for message, reader in iter_with_reader(messages, load_content_reader(self.scan.queue)):
             raw = _load_whole_message(message)
             try:
                 fields = message_to_json(reader.read(raw).export())

@@ -15,7 +15,7 @@ from django.core.management.base import CommandError
 from brokers.core.text_encoding import FileError
 from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.content.decoding.body import BodyForm
-from brokers.messages.content.reading import Content, load_content_reader
+from brokers.messages.content.reading import Content, iter_with_reader, load_content_reader
 from brokers.messages.export import to_peeked_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
@@ -100,7 +100,10 @@ class _LocalTransport:
             hint = " Use --take to archive the messages." if can_archive else ""
             raise CommandError(f"{error}{hint}") from error
         is_peek = options.verb != "export"
-        messages = (_convert_message(one, reader.read(one.raw), is_peek=is_peek) for one in self.spool)
+        messages = (
+            _convert_message(one, current.read(one.raw), is_peek=is_peek)
+            for one, current in iter_with_reader(self.spool, reader)
+        )
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
         notes = [describe_new_copies(report.safety_copies)]
         if not report.archived:
@@ -145,9 +148,9 @@ def _run_copies_verb(broker: Broker, options: Namespace) -> None:
     actor = get_command_line_actor()
     filters = {} if options.replay is None else {"job__pk": options.replay}
     if not options.move and options.delete is None:
-        reader = load_content_reader(options.queue)
         rows = archive.open_safety_copies(actor, broker, options.vhost, options.queue).filter(**filters)
-        for position, row in enumerate(rows.iterator(chunk_size=50), 1):
+        copies = iter_with_reader(rows.iterator(chunk_size=50), load_content_reader(options.queue))
+        for position, (row, reader) in enumerate(copies, 1):
             message = to_peeked_message(position, row)
             exported = _convert_message(message, reader.read(message.raw), is_peek=False).exported
             print_json({"id": row.pk, "replay_id": row.job_id, "note": row.note} | exported, indent=None)

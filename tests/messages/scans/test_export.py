@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import sys
 
 import pytest
+from django.core.management import call_command
 
 from brokers.messages import archiving
 from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.models import MaskingRule
 from dashboard.accounts.models import AuditEntry
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.scans import scan_queue
@@ -29,6 +32,30 @@ def test_export_has_exactly_the_selected_messages(here, vhost, shop, admin):
     assert AuditEntry.objects.get(action="letters.export").intent == {"messages": 3}
     response = admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export?q=order:4")
     assert json.loads(response.getvalue())["properties"]["message_id"] == "m-4"
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("is_command", [False, True])
+def test_new_masking_rule_applies_to_the_next_batch(here, vhost, shop, admin, monkeypatch, is_command):
+    shop.take("dead")
+    for number in range(1100):
+        shop.channel.basic_publish("", "dead", json.dumps({"pin": f"secret-{number}", "pad": "x" * 1000}))
+    pieces = []
+
+    def receive(piece):
+        pieces.append(piece)
+        MaskingRule.objects.get_or_create(kind="field", pattern="pin")
+
+    if is_command:
+        monkeypatch.setattr(sys.stdout, "write", receive)
+        call_command("messages", "export", here.name, vhost, "dead")
+    else:
+        scan_queue(here, vhost)
+        for piece in admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export"):
+            receive(piece.decode())
+    is_unmasked = ["secret-" in line for line in "".join(pieces).splitlines()]
+    assert is_unmasked[0]
+    assert is_unmasked[500:] == [False] * 600
 
 
 @pytest.mark.slow
