@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pika
 import requests
+from pika.adapters.utils.connection_workflow import AMQPConnectorException
 
 from brokers.core import clock
 from dashboard.demo import captures, payouts, traffic
@@ -51,7 +52,7 @@ PARTS = (
 )
 # The names of the clients that are currently connected.
 _connected: set[str] = set()
-_AWAY = (pika.exceptions.AMQPError, OSError, requests.RequestException)
+_AWAY = (pika.exceptions.AMQPError, AMQPConnectorException, OSError, requests.RequestException)
 
 
 def run(folder: Path) -> int:
