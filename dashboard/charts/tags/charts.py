@@ -8,10 +8,12 @@ from typing import Any, Literal
 from django import template
 from django.utils.safestring import SafeString
 
+from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.plots.legend import build_legend_rows, choose_legend_width
 from dashboard.charts.plots.plotly_styles import get_style_ids
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.cards import ChartCard, Charts
+from dashboard.charts.queries.usual import UsualRangeLegend
 from dashboard.core.tags.components import register_component
 
 register = template.Library()
@@ -60,6 +62,14 @@ def plot(card: ChartCard | StandaloneChart, size: Size = "normal") -> dict[str, 
         "legend_width": choose_legend_width(card.figure),
         "standalone_config": json.dumps(card.chart_config) if isinstance(card, StandaloneChart) else "",
     }
+
+
+@register.inclusion_tag("charts/placeholder.html")
+def chart_placeholder(figure: ChartDefinition, usual: UsualRangeLegend | None) -> dict[str, Any]:
+    """Render the space for a chart that loads later. `usual` is from another chart of the same object."""
+    has_usual = bool(figure.usual and usual and usual.available)
+    rows = range(len(figure.traces) + has_usual)
+    return {"figure": figure, "legend_rows": rows, "legend_width": choose_legend_width(figure)}
 
 
 @register.inclusion_tag("charts/page_data.html")

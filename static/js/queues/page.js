@@ -7,10 +7,16 @@ import { showLatestCells } from "../shell/live/live.js";
 
 const waitForPaint = () => new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
 
+const TIMEOUT_MS = 15_000;
+const RETRY_MS = 5000;
+
+const findPlaceholder = () => document.querySelector('[data-deferred][data-key="side"]');
+
 /** Replace the placeholders, unless a refresh has done that meanwhile. */
 async function loadRest(url, signal) {
   if (!document.hidden) await waitForPaint();
-  const response = await fetch(url, { headers: { "HX-Request": "true" }, signal, cache: "no-store" });
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  const response = await fetch(url, { headers: { "HX-Request": "true" }, signal: timeout, cache: "no-store" });
   if (!response.ok) throw new Error(`${response.status}`);
   const { body } = new DOMParser().parseFromString(await response.text(), "text/html");
   signal.throwIfAborted();
@@ -22,18 +28,24 @@ async function loadRest(url, signal) {
   showLatestCells();
 }
 
+/** A refresh fetches the whole page, and the live indicator shows if it fails. */
+function refreshUntilWhole(signal) {
+  if (signal.aborted || !findPlaceholder()) return;
+  document.dispatchEvent(new Event("warren:refresh"));
+  setTimeout(() => refreshUntilWhole(signal), RETRY_MS);
+}
+
 async function keepCurrent(section, signal) {
-  const reload = () => globalThis.htmx?.trigger(section, "warren:ask");
+  const reload = () => findPlaceholder() || globalThis.htmx?.trigger(section, "warren:ask");
   const timer = setInterval(() => document.hidden || reload(), Number(section.dataset.askEvery) * 1000);
   signal.addEventListener("abort", () => clearInterval(timer));
   // refresh.js sends this event when it redraws the page because the queue’s status has changed.
   document.addEventListener("htmx:load", (event) => event.target.id === "main" && reload(), { signal });
-  const url = document.querySelector('[data-deferred][data-key="side"]')?.dataset.deferred;
+  const url = findPlaceholder()?.dataset.deferred;
   try {
     await (url ? loadRest(url, signal) : waitForPaint());
   } catch {
-    // A refresh fetches the whole page, retries, and shows if it keeps failing.
-    if (!signal.aborted) document.dispatchEvent(new Event("warren:refresh"));
+    refreshUntilWhole(signal);
     return;
   }
   // The bindings are part of the details, so they come last.

@@ -33,9 +33,27 @@ def test_rest_of_the_page_loads_without_moving_the_first_screen(page, shop_dashb
     held[0].continue_()
     page.wait_for_selector("[data-chart=lag] .main-svg")
     expect(page.locator("#binding-summary")).to_have_text("Default exchange only")
-    assert page.evaluate(read_tops)[:2] == before[:2]
-    assert width < 1000 or page.evaluate(read_tops) == before
+    assert page.evaluate(read_tops) == before
     assert page.evaluate("document.getAnimations().filter((one) => one.effect.getTiming().iterations > 100)") == []
+
+
+def test_rest_of_the_page_arrives_after_network_errors(page, complaints, shop_dashboard, any_broker, vhost):
+    any_broker.api("PUT", f"queues/{vhost}/work", {"durable": True})
+    sign_in_page(page, shop_dashboard)
+    page.route("**/queue/rest?*", lambda route: route.abort())
+    page.goto(f"{shop_dashboard.url}/brokers/1/queue?vhost={vhost}&name=work")
+    expect(page.locator(".kpis")).to_be_visible()
+
+    def is_refresh(request):
+        return "warren-refresh" in request.headers
+
+    page.route("**/queue?*", lambda route: route.abort() if is_refresh(route.request) else route.fallback())
+    with page.expect_event("requestfailed", is_refresh):
+        page.reload()
+    page.unroute("**/queue?*")
+    page.wait_for_selector("[data-chart=lag] .main-svg")
+    expect(page.locator("#binding-summary")).to_have_text("Default exchange only")
+    complaints.found[:] = [one for one in complaints.found if "ERR_FAILED" not in one]
 
 
 def test_stacked_charts_share_a_cursor_and_receive_new_markers(
