@@ -71,7 +71,7 @@ def test_page_matches_the_broker_for_each_queue_type(
     assert ("Streams keep messages" in page) == (kind == "stream")
     assert ("3 messages waiting" in page) == (kind != "stream")
     asked = "".join(text(client, mine, vhost, "work", f"queue/{part}") for part in ("asked", "routing", "settings"))
-    assert f"{kind}, durable" in page
+    assert f"{kind}, durable" in text(client, mine, vhost, "work", "queue/rest")
     assert '<code class="q">eu.#</code>' in asked
     assert "hint: north" in asked
     assert '<code class="q">max-length-bytes</code>' in asked
