@@ -229,7 +229,7 @@ def test_bad_deploy_is_one_row_whose_page_shows_the_cause_without_scrolling(demo
             assert summary.get_by_text(text).evaluate(IS_ON_SCREEN), (text, width)
         assert page.evaluate("[scrollY, document.documentElement.scrollWidth]") == [0, width]
         assert find_axe_violations(page) == []
-    summary.get_by_role("link", name="Replay").click()
+    summary.get_by_role("link", name="Replay").first.click()
     expect(page.locator("dialog[open]")).to_contain_text("payments.capture")
 
 

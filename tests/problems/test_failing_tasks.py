@@ -65,7 +65,8 @@ class Installation:
         monkeypatch.setattr(runner, "import_string", lambda path: run if path == task.run else import_string(path))
         brokers = task.brokers and "brokers.jobs.periodic.status.list_broker_ids"
         # A cleanup's real limit is half an hour.
-        self.tasks[task.name] = replace(task, is_due="", brokers=brokers, limit_s=min(task.limit_s, 120))
+        limit_s = min(task.limit_s, 120)
+        self.tasks[task.name] = replace(task, needs_rows="", is_due="", brokers=brokers, limit_s=limit_s)
 
     def step(self):
         self.clock.advance(STEP_S)

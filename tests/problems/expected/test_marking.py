@@ -280,7 +280,7 @@ def test_a_reached_limit_is_an_outage_only_if_it_refuses_clients(shop, is_refusi
     store_findings(shop.broker, "timeouts", replace(limit, severity=Severity.CRITICAL) if is_refusing else limit)
     text = shop.open_dialog().text
     assert ("That is an outage" in text) == is_refusing
-    assert ("Every time" in text) == ("team files" in text) == (not is_refusing)
+    assert ("Every time" in text) == ("In a team file" in text) == (not is_refusing)
     assert "Notify above" not in text
 
 

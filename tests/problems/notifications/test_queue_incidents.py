@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from urllib.parse import urlsplit
 
 import pytest
 from msgspec.structs import replace
@@ -201,12 +202,13 @@ def test_event_notifies_at_once_and_is_never_repeated_or_resolved(scene, clock):
     assert list_titles(scene) == ["Closed: Purged (pay.a on shop)"]
 
 
-def test_finding_sets_its_delay_and_links_to_this_is_expected(scene):
+def test_finding_sets_its_delay_and_links_to_the_silence_dialog(scene):
     scene.report(replace(FAILING, delay_ms=0))
     [message] = scene.run(30)["chat"]
     assert message.lines[0] == "The evidence."
     assert message.text.endswith(f"Silence: {message.link}/expect")
-    post(scene, FAILING, "expect", reason="A test", seen="rejecting warning False", when="once")
+    dialog = Page.open(signed_in(make_user("ada", Role.ADMINISTRATOR)), f"{urlsplit(message.link).path}/expect")
+    dialog.press("Silence", reason="A test", when="once")
     [ended] = scene.run(180, 60)["chat"]
     assert ended.title == "Ended: Failing (pay.a on shop)"
     assert "Silenced by ada" in ended.text
