@@ -141,7 +141,7 @@ def test_api_page_and_metrics_agree_with_the_handler() -> None:
         item["name"] for item in client.get(f"/api/v1/brokers/{broker.pk}/queues?state=failing").json()["items"]
     ] == ["work"]
     assert client.get(f"/api/v1/brokers/{broker.pk}/queues/v/parked").json()["outcomes"]["other"] is None
-    page = client.get(build_queue_url(broker.pk, "v", "work")).context["page"]
+    page = client.get(f"/brokers/{broker.pk}/queue/rest?vhost=v&name=work").context["page"]
     assert (page.status.badges[0].word, page.cells["page.outcomes.rejected"].text) == ("Failing", str(truth["reject"]))
     assert [name for name in page.outcome_labels if not page.cells[f"page.outcomes.{name}"].hidden] == [
         "acked",
