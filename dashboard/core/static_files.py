@@ -73,3 +73,16 @@ class HashedStorage(CompressedManifestStaticFilesStorage):  # type: ignore[misc]
         "js/*.js",
         CompressedManifestStaticFilesStorage._js_module_import_aggregation_patterns[1],  # noqa: SLF001
     )
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._urls: dict[str, str] = {}
+
+    def url(self, name: str, force: bool = False) -> str:
+        """A page links to dozens of files, and Django parses each URL several times."""
+        hashed_name = self.hashed_files.get(name)
+        if hashed_name is None or force:
+            return str(super().url(name, force))
+        if hashed_name not in self._urls:
+            self._urls[hashed_name] = super().url(name)
+        return self._urls[hashed_name]
