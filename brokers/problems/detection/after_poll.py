@@ -45,9 +45,16 @@ def _check_latest_poll(broker_id: int, now_ms: int, *, may_rest: bool) -> bool:
         return False
     broker = Broker.objects.select_related("poll_state").filter(pk=broker_id).first()
     has_changed = broker is not None and _run_due_detectors(broker, snapshot, now_ms)
-    is_large = len(snapshot.table(Kind.QUEUE).slots) > _MANY_QUEUES
-    row.update(checked_ms=now_ms, due_ms=now_ms + (_LARGE_REST_MS if is_large else _REST_MS))
+    row.update(checked_ms=now_ms, due_ms=now_ms + _get_rest_ms(snapshot))
     return has_changed
+
+
+def _get_rest_ms(snapshot: LatestSnapshot) -> int:
+    if len(snapshot.table(Kind.QUEUE).slots) > _MANY_QUEUES:
+        return _LARGE_REST_MS
+    # A partition shows in polls that contradict each other, so none may be skipped while a node is down.
+    nodes = snapshot.table(Kind.NODE)
+    return 0 if any(nodes.get_value(int(slot), "running") == 0 for slot in nodes.slots) else _REST_MS
 
 
 def _run_due_detectors(broker: Broker, snapshot: LatestSnapshot, now_ms: int) -> bool:

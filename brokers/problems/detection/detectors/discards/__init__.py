@@ -35,7 +35,8 @@ from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
 from brokers.timeline.models import AffectedObject
 
-_JUDGE_EVERY_MS = 18_000
+# Counters are read about every 10 seconds, so each regular detection run has new ones.
+_JUDGE_EVERY_MS = 9_000
 # How long a discard may wait for evidence of its queue, before it is reported on the broker.
 _ATTRIBUTION_S = 90
 # A queue was full for at least this long when its loss rate is first known.
