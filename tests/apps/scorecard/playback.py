@@ -95,6 +95,9 @@ def play_recording(
         due_s, states = defaultdict(float), {}
         with observe(call_api, read_time_s, [WORKLOADS[name] for name in recording.workloads]) as observer:
             for number, at_s in enumerate(at_s for at_s in recording.polls if at_s <= seconds):
+                for between_s in range(int(read_time_s()) + 1, math.ceil(at_s)):
+                    clock.freeze(round((recording.started_s + between_s) * 1000))
+                    _run_due_tasks(due_s, between_s, clock.now_ms)
                 state_s = disturbed.get(at_s, at_s)
                 recorded.at_s = at_s if state_s is None else state_s
                 clock.freeze(round((recording.started_s + at_s) * 1000))
