@@ -27,9 +27,12 @@ def open_notice(incident):
 
 
 def test_button_makes_every_read_free(incident):
+    dialog = open_notice(incident).follow("Remove delivery limit…")
     incident.run_due_scans()
     assert incident.count_scanned("dead") is None
-    dialog = open_notice(incident).follow("Remove delivery limit…")
+    # The queue's following status now has the offer.
+    assert open_notice(incident).text == ""
+    assert "Remove limit…" in Page.open(incident.client, incident.build_url("dead-letters/queue")).text
     assert "stays reject-publish" in dialog.text
     dialog.press("Save policy")
     assert decide_read(incident.broker, incident.vhost, "dead", COUNT).is_free
