@@ -169,6 +169,8 @@ def _match_count(found: Shortfalls, possible: Flags, count: float) -> Flags:
     # A shortfall that exceeds the whole count has another cause.
     own = found.totals[-1] * possible * (found.is_certain | (found.totals[-1] <= 2 * count))
     doubt = np.where(found.is_certain, np.minimum(found.error, own / 10), 0) + found.noise * (own > 0)
+    # Any shortfall can be one message behind the count. That message must not be blamed on another queue.
+    doubt = np.maximum(doubt, own > 0)
     rest = count - (own.sum() - own)
     is_needed = rest - (doubt[possible].sum() - doubt) >= own / 2
     matches: Flags = found.is_distinct & (own > 0) & is_needed & (rest <= 2 * own)
