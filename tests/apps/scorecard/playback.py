@@ -27,6 +27,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, tasks
 from brokers.polling.models import PollState
+from brokers.problems.detection.after_poll import detect_after_poll
 from brokers.problems.tasks import poll
 from brokers.rabbitmq.http import client as http
 from brokers.registry import services
@@ -109,6 +110,8 @@ def play_recording(
                 if number % 3 == 0:
                     observer.sample_problems()
                 if pages and number % _POLLS_PER_PAGE_CHECK == 0:
+                    # A page shows the latest poll up to 15 seconds before detection has checked it.
+                    detect_after_poll(broker_id, clock.now_ms)
                     observer.claims += list_claims(load_rights(user), broker_id, clock.now_ms, at_s)
                 after_poll(broker_id, at_s)
     assert not recorded.unrecorded, f"Add these to recorder.py, and record again: {recorded.unrecorded}"
