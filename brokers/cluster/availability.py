@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from functools import lru_cache
 from typing import NamedTuple
 
 import msgspec
 
+from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
@@ -67,7 +67,7 @@ def locate_lasting_queues(queues: Iterable[KnownObject], assume_online: Collecti
     return [HostedQueue(queue.vhost, queue.name, _decode_replicas(queue.detail, online)) for queue in lasting]
 
 
-@lru_cache(maxsize=20_000)
+@cache_per_object
 def _decode_replicas(detail: bytes, assume_online: frozenset[str]) -> Replicas:
     try:
         replicas = read_replicas(msgspec.json.decode(detail, type=QueueDetail))

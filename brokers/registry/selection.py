@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from brokers.core.object_cache import cache_per_object
 from brokers.core.text.formats import format_display_name
 from brokers.core.units.patterns import unescape_glob
 from brokers.rabbitmq.libraries.catalog import is_delay_queue
@@ -136,7 +137,7 @@ def is_dead_letter_detail(detail: bytes) -> bool:
     return decode_queue_detail(detail).is_dead_letter_queue
 
 
-@lru_cache(maxsize=50_000)
+@cache_per_object
 def decode_queue_detail(detail: bytes) -> QueueDetail:
     try:
         return msgspec.json.decode(detail or b"{}", type=QueueDetail)

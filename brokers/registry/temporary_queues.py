@@ -6,13 +6,13 @@ In doubt, a queue is lasting, because the deletion of a temporary queue is never
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import Final
 
 import msgspec
 from django.db.models import Q
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
+from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.own_queues import is_own_queue
@@ -106,7 +106,7 @@ def _iter_siblings(broker_id: int, vhost: str, name: str) -> Iterator[tuple[str,
             yield other, _decode_detail(bytes(detail))
 
 
-@lru_cache(maxsize=1024)
+@cache_per_object
 def _decode_detail(detail: bytes) -> QueueDetail:
     try:
         return msgspec.json.decode(detail, type=QueueDetail)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from functools import lru_cache, partial
+from functools import partial
 
 import msgspec
 
+from brokers.core.object_cache import cache_per_object
 from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
@@ -161,7 +162,7 @@ class Owners:
         return matchers[broker.name]
 
 
-@lru_cache(maxsize=20_000)
+@cache_per_object
 def _list_dead_letter_source_queues(encoded: bytes) -> tuple[str, ...]:
     """Return the names of the queues that dead-letter into a queue, given its details as JSON.
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import TypeVar
 
 import msgspec
 
+from brokers.core.object_cache import cache_per_object
 from brokers.findings.health.queue_capacity import LengthLimit, get_length_limit
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
 from brokers.registry.details import DOWN, QueueDetail
@@ -56,7 +56,7 @@ def get_queue_traits(queue: KnownObject) -> QueueTraits:
     return _decode_traits(queue.detail)
 
 
-@lru_cache(maxsize=50_000)
+@cache_per_object
 def _decode_traits(raw: bytes) -> QueueTraits:
     detail = decode_object_detail(raw, QueueDetail)
     is_dlq, limit = detail.is_dead_letter_queue, get_length_limit(detail)

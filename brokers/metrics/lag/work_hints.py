@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import NamedTuple
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.core.object_cache import cache_per_object
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.details import QueueDetail
@@ -58,7 +58,7 @@ def build_work_hints(
     return hints
 
 
-@lru_cache(maxsize=20_000)
+@cache_per_object
 def _decode_hint(raw: bytes) -> tuple[int, bool, bool]:
     try:
         detail = msgspec.json.decode(raw, type=QueueDetail)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property, lru_cache
+from functools import cached_property
 
 import numpy as np
 from django.db.models import Q
 
 from brokers.alerts.causes import SLACK_MS, Cause, get_topic, iter_possible_causes
 from brokers.alerts.models import Rule
+from brokers.core.object_cache import cache_per_object
 from brokers.core.text import formats
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.finding import OUTAGE_DELAY_MS
@@ -190,7 +191,7 @@ def _get_rule(problem: Problem) -> Rule | None:
     return problem.alert.rule if problem.alert and problem.finding is None else None
 
 
-@lru_cache(maxsize=20_000)
+@cache_per_object
 def _list_required_nodes(encoded: bytes, is_down: bool) -> tuple[str, ...]:
     detail = decode_object_detail(encoded, QueueDetail)
     if len(detail.members) > 1:

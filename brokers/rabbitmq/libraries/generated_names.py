@@ -8,6 +8,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.libraries import spring
 from brokers.rabbitmq.libraries.access import UUID, escape_name
 
@@ -91,7 +92,7 @@ _PARTS: Final = re.compile("|".join(f"({form.regex})" for form in _FORMS))
 _SHIFT: Final = str.maketrans("0123456789aebcdfABCDEFghjklmnpqrstvwxz", "1034567892eacdfbBCDEFAhjklmnpqrstvwxzg")
 
 
-@lru_cache(maxsize=16_384)
+@cache_per_object
 def find_name_origin(name: str) -> NameOrigin:
     return max((_get_form(match).origin for match in _PARTS.finditer(name)), default=NameOrigin.CHOSEN)
 

@@ -6,10 +6,11 @@ vhosts that the user can't see.
 
 from __future__ import annotations
 
-from functools import lru_cache
 from hashlib import blake2b
 
 from django.conf import settings
+
+from brokers.core.object_cache import cache_per_object
 
 _ROUNDS = 4
 
@@ -29,7 +30,7 @@ def build_exchange_key(broker_id: int, slot: int) -> str:
     return f"x.{broker_id}.{obfuscate_object_id('x', broker_id, slot)}"
 
 
-@lru_cache(maxsize=65_536)
+@cache_per_object
 def obfuscate_object_id(kind: str, broker_id: int, slot: int) -> int:
     """Map an object's sequential ID to a unique, unguessable 32-bit number.
 

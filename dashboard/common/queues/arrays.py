@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import NamedTuple, TypeVar
 
 import msgspec
@@ -17,6 +17,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
+from brokers.core.object_cache import cache_per_object
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.collected import include_collected
 from brokers.metrics.series.current import compute_total_messages
@@ -143,7 +144,7 @@ def list_feature_abbreviations(detail: QueueDetail) -> tuple[str, ...]:
     return tuple(text for mark, text in marks if mark)
 
 
-@lru_cache(maxsize=24_000)
+@cache_per_object
 def _decode_queue_attributes(raw: bytes) -> QueueAttributes:
     detail = decode_queue_detail(raw)
     return QueueAttributes(

@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 
 from brokers.core import clock
+from brokers.core.object_cache import clear_object_caches_if_due
 
 # Trimming takes a few milliseconds, and the next poll has to fault the pages in again.
 _INTERVAL_S = 5.0
@@ -22,6 +23,7 @@ def release_unused_memory(**_: object) -> None:
     Keyword arguments are ignored, so that this function can be used as a signal receiver.
     """
     global _next_trim  # noqa: PLW0603 - the heap belongs to the process
+    clear_object_caches_if_due()
     if _malloc_trim is not None and clock.monotonic() >= _next_trim:
         _next_trim = clock.monotonic() + _INTERVAL_S
         _malloc_trim(0)

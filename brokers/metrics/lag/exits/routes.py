@@ -6,11 +6,11 @@ import math
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 
 import msgspec
 
 from brokers.core.by_broker import BrokerCache
+from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.dead_letters.problems import Code
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
@@ -163,7 +163,7 @@ def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, 
     return list(slots.values()) if queue.name in _SHARED_ERROR_QUEUES else routes.sources.get(queue.slot, [])
 
 
-@lru_cache(maxsize=50_000)
+@cache_per_object
 def _decode_settings(raw: bytes, *, is_temporary: bool = False) -> ExitSettings:
     try:
         detail = msgspec.json.decode(raw or b"{}", type=QueueDetail)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
 from urllib.parse import urlencode
 
 from django.urls import reverse
 
 from brokers.core.clock import MINUTE_MS
+from brokers.core.object_cache import cache_per_object
 from brokers.core.severity import Severity
 from brokers.core.text.wording import format_quantity
 from brokers.findings.finding import Finding
@@ -34,7 +34,7 @@ def recommend_dead_letter_routes(context: Context) -> Result:
     return Result(findings, every_ms=MINUTE_MS)
 
 
-@lru_cache(maxsize=50_000)
+@cache_per_object
 def _needs_route(raw: bytes, version: str) -> bool:
     detail = decode_object_detail(raw, QueueDetail)
     settings = get_dead_letter_settings("", detail.arguments, detail.effective_policy, detail.type, version=version)

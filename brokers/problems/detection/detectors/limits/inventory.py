@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Sequence
-from functools import cache, cached_property, lru_cache
+from functools import cache, cached_property
 from typing import Final
 
 import numpy as np
@@ -14,6 +14,7 @@ from brokers.access.usage.events import normalize_protocol
 from brokers.access.usage.interpreter import INTERNAL_USERS
 from brokers.access.usage.operations import AMQP_091
 from brokers.access.usage.polling import MAX_CONNECTIONS
+from brokers.core.object_cache import cache_per_object
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.stored_capabilities import load_capabilities
 from brokers.problems.detection.clients.reading import clean_name, get_api, load_release
@@ -30,7 +31,7 @@ MIN_TRACKED: Final = 3
 _NUMBERED_WORD: Final = re.compile(r"(?<![0-9a-zA-Z])[0-9a-f]*[0-9][0-9a-f]*(?![0-9a-zA-Z])|[0-9]+")
 
 
-@lru_cache(maxsize=32_768)
+@cache_per_object
 def _get_numbered_family(name: str) -> str:
     return "" if is_own_queue(name) else _NUMBERED_WORD.sub("*", get_family(name))
 
