@@ -169,7 +169,7 @@ TASKS = (
     PeriodicTask(
         name="brokers.messages.tasks.tidy",
         label="Cleanup after peeks",
-        run="brokers.messages.queue_lock.release_abandoned_locks",
+        run="brokers.messages.reading.queue_lock.release_abandoned_locks",
         interval_s=60,
         lease=False,
         threads=2,

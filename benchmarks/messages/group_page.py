@@ -41,7 +41,7 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
     from django.test import Client
 
     from brokers.messages.content.models import MaskingRule
-    from brokers.messages.peeking import peek_queue
+    from brokers.messages.peek.peeking import peek_queue
     from brokers.messages.scans.selection import Selection
     from dashboard.accounts.models import Role
     from dashboard.messages.queries.group_list import build_group_rows

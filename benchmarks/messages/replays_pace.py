@@ -168,7 +168,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
 
 
 def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
-    from brokers.messages.scan import PeekFilter, peek_and_group_messages
+    from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
 
     def run_scan(vhost: str) -> None:
         found = peek_and_group_messages(

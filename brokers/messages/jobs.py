@@ -50,8 +50,9 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
     """
     if job.kind != REPLAY:
         return
-    from brokers.messages.replay import attachment, doubt_decisions, doubt_log, ledger  # noqa: PLC0415 - see above
-    from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive  # noqa: PLC0415
+    from brokers.messages.replay import attachment  # noqa: PLC0415 - see above
+    from brokers.messages.replay.recovery import doubt_decisions, doubt_log, ledger  # noqa: PLC0415
+    from brokers.messages.replay.sources.archive_source import return_unconfirmed_messages_to_archive  # noqa: PLC0415
 
     if in_flight := ledger.mark_pending_messages_as_possibly_sent(job.pk):
         return_unconfirmed_messages_to_archive(job.pk)

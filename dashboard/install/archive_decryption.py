@@ -9,9 +9,9 @@ from django.db.models import TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.messages.archive import segments
-from brokers.messages.archive_notes import Doubt
+from brokers.messages.archive.notes import Doubt
+from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
-from brokers.messages.safety_copies import get_safety_copies
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.core.config.keys.required import verify_archive_is_readable
 from dashboard.install.backup.contents import BackupError

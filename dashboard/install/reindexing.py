@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from brokers.messages.archive.signals import archive_changed
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.scans.store import delete_scans
 

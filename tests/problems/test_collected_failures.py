@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, Place, Scan

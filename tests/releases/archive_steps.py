@@ -10,8 +10,8 @@ from django.db.models import F
 
 from brokers.core.older_releases import SILENCE_MS
 from brokers.messages.archive import conversion, segments, upkeep
-from brokers.messages.archive_storage import insert_messages
-from brokers.messages.archiving import archive_messages
+from brokers.messages.archive.archiving import archive_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.models import Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker

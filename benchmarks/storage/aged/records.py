@@ -12,7 +12,7 @@ from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import Occurrence
 from brokers.jobs.models import Job
 from brokers.messages.archive.segments import write_segments
-from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
 from brokers.messages.undo.copies import KEPT_MS

@@ -10,7 +10,7 @@ from django.db.models import QuerySet
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import NO_PLAIN_CONTENT, build_erased_columns, load_contents, read_content
 from brokers.messages.archive.space import update_settings
-from brokers.messages.archive_storage import select_batch_ids
+from brokers.messages.archive.storage import select_batch_ids
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Compaction, Place
 from brokers.messages.replay.attachment import encrypt_plain_edits
 

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.db import connection, transaction
 from django.db.models import QuerySet
 
+from brokers.messages.archive.durable_commits import require_postgresql_flush
 from brokers.messages.archive.signals import archive_changed
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
-from brokers.messages.durable_commits import require_postgresql_flush
 from brokers.messages.errors import ArchiveUnreadableError, SegmentDamagedError
 from brokers.messages.models import ArchiveKey, ArchiveSegment
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -22,7 +22,7 @@ from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.archive.space import is_disk_low
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Place
-from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
+from brokers.messages.replay.sources.archive_source import return_unconfirmed_messages_to_archive
 
 logger = logging.getLogger(__name__)
 

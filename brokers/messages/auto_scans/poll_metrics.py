@@ -15,10 +15,10 @@ from django.db.models import Exists, OuterRef
 from brokers.core.clock import MINUTE_MS
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.place_field import SEALED_PLACES
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.auto_scans.collected import get_collected_queues, load_collected_counts
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
-from brokers.messages.failure_time import read_failure_time
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.metrics.derive import compute_latest_slope
 from brokers.metrics.lag.exits.failure_state import FailureState

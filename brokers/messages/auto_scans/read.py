@@ -14,17 +14,18 @@ from typing import Any, Final
 from brokers.core import clock, leases
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
-from brokers.messages import facts, queue_lock
-from brokers.messages.archive_storage import read_delivery_count
+from brokers.messages.archive.storage import read_delivery_count
 from brokers.messages.auto_scans import budget, give_way, safety
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from brokers.messages.auto_scans.safety import NO_OBSTACLE
-from brokers.messages.interrupted_reads import MAX_FAILED_READS
-from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
-from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
-from brokers.messages.peek_report import PeekedMessage, PeekReport, build_peeked_message
-from brokers.messages.queue_counts import wait_for_requeue
-from brokers.messages.read_decision import protect_requeue
+from brokers.messages.delivery_limit.interrupted_reads import MAX_FAILED_READS
+from brokers.messages.peek.planning import RequeueMethod, build_peek_plan
+from brokers.messages.peek.report import PeekedMessage, PeekReport, build_peeked_message
+from brokers.messages.queues import facts
+from brokers.messages.queues.counts import wait_for_requeue
+from brokers.messages.reading import queue_lock
+from brokers.messages.reading.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
+from brokers.messages.reading.read_decision import protect_requeue
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect

@@ -6,13 +6,13 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from brokers.messages.auto_scans import budget
-from brokers.messages.facts import QueueInfo
-from brokers.messages.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.models import CopyProblem, PolicyCopy
-from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import build_peek_plan
-from brokers.messages.read_decision import ReadDecision
-from brokers.messages.requeue_rules import get_requeue_rules
+from brokers.messages.peek.descriptions import describe_peek
+from brokers.messages.peek.planning import build_peek_plan
+from brokers.messages.queues.facts import QueueInfo
+from brokers.messages.reading.read_decision import ReadDecision
 
 
 class ReasonCode(StrEnum):

@@ -1,1 +1,1 @@
-"""Message content: decoding bodies and masking personal data."""
+"""Message content: decoding bodies, masking personal data and reading failure headers."""

@@ -21,10 +21,10 @@ from brokers.messages.content.masking.message import MaskedMessage, mask_message
 from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
+from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.groups import Group, compute_group, version_2, version_3
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
 from brokers.messages.groups.grouping import VERSION, read_group_and_failure, split_by_listener
-from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties

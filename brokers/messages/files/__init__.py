@@ -1,1 +1,1 @@
-"""Reads files of messages, from Warren or from other tools, and checks them before they are published."""
+"""Exports messages to files, and reads and checks the files that users publish."""

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
-from brokers.messages.publish import PublishStatus
+from brokers.messages.publishing.publisher import PublishStatus
 
 _MAX_LISTED_FAILURES: Final = 20
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from brokers.messages.archive.contents import read_content
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
 from brokers.messages.models import FailureGroup

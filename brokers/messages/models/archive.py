@@ -23,7 +23,7 @@ class Place(models.TextChoices):
     REPLAYED = "replayed", "Replayed"
     PUT_BACK = "put_back", "Put back"
     DISCARDED = "discarded", "Deleted"
-    COPY = "copy", "Safety copy"  # see `brokers.messages.safety_copies`
+    COPY = "copy", "Safety copy"  # see `brokers.messages.archive.safety_copies`
 
 
 WITH_CONTENT = (Place.HERE, Place.LEAVING, Place.COPY)

@@ -1,1 +1,1 @@
-"""Moves messages out of a queue without losing any. The `mover` module describes the steps."""
+"""Moves messages out of a queue without losing any. `sending.mover` describes the steps."""

@@ -8,11 +8,11 @@ from enum import StrEnum
 from brokers.core.text import formats
 from brokers.core.text.formats import format_count
 from brokers.jobs.models import ACTIVE, Job, JobState
-from brokers.messages.replay.dead_lettered_again import describe_replay_result
-from brokers.messages.replay.dry_run_report import RiskCode
+from brokers.messages.replay.preview.dry_run_report import RiskCode
 from brokers.messages.replay.result_warnings import describe_risks, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
+from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.watch.state import Watch, load_watch
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.amqp10_use import LOST_FIELDS
-from brokers.messages.replay.dry_run_report import RiskCode
+from brokers.messages.queues.amqp10_use import LOST_FIELDS
+from brokers.messages.replay.preview.dry_run_report import RiskCode
 
 _POSSIBLE_LOSS = (
     "Messages may have been lost: a RabbitMQ node restarted or was unreachable, and a classic queue loses its newest "

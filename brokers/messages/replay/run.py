@@ -7,28 +7,28 @@ import sys
 
 from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
-from brokers.messages.durable_commits import durable_commits
+from brokers.messages.archive.durable_commits import durable_commits
+from brokers.messages.delivery_limit.interrupted_reads import MAX_FAILED_READS, describe_leftovers
 from brokers.messages.errors import ReplayError
-from brokers.messages.interrupted_reads import MAX_FAILED_READS, describe_leftovers
-from brokers.messages.memory_budget import REORDERED
-from brokers.messages.queue_counts import count_remaining_messages
-from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.replay import doubt_log, ledger
-from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
-from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
-from brokers.messages.replay.arrivals import search_target_queues
-from brokers.messages.replay.crash_loss import detect_possible_loss
-from brokers.messages.replay.dead_lettered_again import describe_replay_result, describe_test_batch
-from brokers.messages.replay.departures import fetch_last_restart_ms
-from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.pace import ReplayRateLimiter
-from brokers.messages.replay.queue_pass import QueueReplayAttempt
-from brokers.messages.replay.replay_pass import BROKER_REMOVED
+from brokers.messages.queues.counts import count_remaining_messages
+from brokers.messages.queues.unacked import describe_unacked_messages
+from brokers.messages.reading.memory_budget import REORDERED
+from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.replay.recovery import doubt_log, ledger
+from brokers.messages.replay.recovery.arrivals import search_target_queues
+from brokers.messages.replay.recovery.crash_loss import detect_possible_loss
+from brokers.messages.replay.recovery.departures import fetch_last_restart_ms
+from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.result_warnings import list_warnings
+from brokers.messages.replay.sending.pace import ReplayRateLimiter
+from brokers.messages.replay.sources.archive_pass import ArchiveReplayAttempt
+from brokers.messages.replay.sources.archive_source import return_unconfirmed_messages_to_archive
+from brokers.messages.replay.sources.queue_pass import QueueReplayAttempt
+from brokers.messages.replay.sources.replay_pass import BROKER_REMOVED
 from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import edit_state, load_state, report_stall
+from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result, describe_test_batch
 from brokers.messages.replay.watch.state import load_watch
-from brokers.messages.unacked import describe_unacked_messages
 from brokers.messages.undo.writer import UndoUnavailableError
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from brokers.messages.archive.contents import read_content
-from brokers.messages.archive_storage import iter_loaded_messages
+from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import iter_with_reader, load_content_reader
 from brokers.messages.models import Scan

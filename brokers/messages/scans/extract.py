@@ -11,10 +11,10 @@ from typing import Final
 import msgspec
 
 from brokers.messages import groups
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import MASK, Content, ContentReader
-from brokers.messages.failure_time import read_failure_time
-from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import decode_count
+from brokers.messages.replay.preparing.outgoing import decode_count
+from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
 from brokers.messages.scans.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
 from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties

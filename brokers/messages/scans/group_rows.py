@@ -15,9 +15,9 @@ from brokers.jobs.models import Job
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.replay import dead_lettered_again
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.watch import dead_lettered_again
 from brokers.messages.scans import store
 from brokers.messages.scans.extract import summarize_group
 from brokers.messages.scans.index import GroupSummary, ScanIndex, load_summary

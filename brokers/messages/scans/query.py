@@ -19,11 +19,11 @@ from typing import Final
 import msgspec
 import numpy as np
 
+from brokers.messages.content.text_search import build_casefolded_variants
 from brokers.messages.models import Scan
 from brokers.messages.scans.extract import ERROR, SEPARATOR, IndexEntry
 from brokers.messages.scans.index import Mask, ScanIndex
 from brokers.messages.scans.values import Fields, SegmentText, decode_column, iter_fields, iter_texts, narrow_by_words
-from brokers.messages.text_search import build_casefolded_variants
 
 _TERM: Final = re.compile(
     r'(?:(?P<mark>"?)(?P<name>[^\s:="]+)(?P=mark)[:=](?=\S))?(?:"(?P<quoted>[^"]+)"(?!\S)|(?P<word>\S+))'

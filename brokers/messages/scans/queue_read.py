@@ -7,8 +7,8 @@ from collections.abc import Callable
 from brokers.jobs.running_job import JobFailedError, RunningJob, StopJob
 from brokers.messages.auto_scans.read import read_whole_queue
 from brokers.messages.errors import MessagesError
-from brokers.messages.peek_report import PeekedMessage, PeekReport
-from brokers.messages.peeking import peek_queue
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.peek.report import PeekedMessage, PeekReport
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

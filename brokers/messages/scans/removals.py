@@ -18,9 +18,9 @@ from numpy.typing import NDArray
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive_storage import compute_rescue_digest
+from brokers.messages.archive.storage import compute_rescue_digest
 from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup
-from brokers.messages.replay import ledger
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.scans.group_rows import COUNTED_FIELDS, update_group_counts

@@ -6,9 +6,9 @@ import numpy as np
 
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.models import Scan
-from brokers.messages.peek_report import PeekedMessage, PeekReport
+from brokers.messages.peek.report import PeekedMessage, PeekReport
+from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, DraftBuilder, Read
 from brokers.messages.scans.index import DigestMatcher

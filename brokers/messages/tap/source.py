@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from brokers.core import clock
 from brokers.messages.errors import TapError
-from brokers.messages.facts import get_api_as_management_user
+from brokers.messages.queues.facts import get_api_as_management_user
 from brokers.messages.tap.bindings import BindingSelection, SkipReason, is_application_binding, select_bindings
 from brokers.messages.tap.custody import RouteCheck
 from brokers.messages.tap.cycles import find_cycle_bindings, has_at_least_once_queues

@@ -13,10 +13,10 @@ import numpy as np
 from brokers.jobs.models import Job
 from brokers.messages.identity import hash_message, hash_original_body
 from brokers.messages.models import RepeatFailure, Scan
-from brokers.messages.replay import ledger
-from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAY_KEY, read_publish_id
+from brokers.messages.replay.preparing.outgoing import REPLAY_KEY, read_publish_id
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
 from brokers.messages.scans import store
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from brokers.jobs.models import Job, JobAttachment
+from brokers.messages.archive.safety_copies import delete_safety_copies, get_safety_copies
 from brokers.messages.archive.segments import delete_segments
 from brokers.messages.errors import ReplayError
 from brokers.messages.models import ReplayEdit
-from brokers.messages.replay import ledger
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from brokers.messages.safety_copies import delete_safety_copies, get_safety_copies
 from brokers.messages.scans.erasure import erase_from_scans
 from brokers.messages.undo.copies import get_undo_segments, summarize_undo_copies
 

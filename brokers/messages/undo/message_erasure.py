@@ -13,12 +13,12 @@ from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import ERASED, erase_messages, load_contents, read_content
+from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import hash_message, hash_original_body
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place, ReplayEdit, Scan
-from brokers.messages.replay import ledger
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.spec import REPLAY
-from brokers.messages.safety_copies import get_safety_copies
 from brokers.messages.scans.erasure import erase_from_scans
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from brokers.messages.archive import segments
-from brokers.messages.archive_notes import Doubt, read_doubt
+from brokers.messages.archive.notes import Doubt, read_doubt
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
-from brokers.messages.replay import ledger
-from brokers.messages.replay.batch import ReplayMessage, SourceMessage
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.sending.batch import ReplayMessage, SourceMessage
+from brokers.messages.replay.sources.stored_source import StoredSource, build_delivery
 from brokers.messages.replay.spec import Spec
-from brokers.messages.replay.stored_source import StoredSource, build_delivery
 from brokers.messages.undo.copies import count_damaged_copies, iter_undo_copies
 
 _BATCH: Final = 200

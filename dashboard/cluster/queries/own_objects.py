@@ -10,7 +10,7 @@ import msgspec
 
 from brokers.core import clock
 from brokers.core.text.wording import format_truncated_list
-from brokers.messages.interrupted_reads import describe_stranded_messages
+from brokers.messages.delivery_limit.interrupted_reads import describe_stranded_messages
 from brokers.messages.models import PolicyCopy, QueueHold
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError

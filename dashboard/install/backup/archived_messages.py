@@ -25,9 +25,9 @@ from brokers.messages.archive import segments
 from brokers.messages.archive.contents import ERASED, erase_messages
 from brokers.messages.archive.conversion import get_unconverted_rows
 from brokers.messages.archive.damage import find_damage
+from brokers.messages.archive.notes import ArchiveNote, Doubt, read_doubt
 from brokers.messages.archive.space import load_settings, update_settings
-from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
-from brokers.messages.archive_storage import get_messages_with_content, get_stored_messages
+from brokers.messages.archive.storage import get_messages_with_content, get_stored_messages
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import (
     WITH_CONTENT,

@@ -23,7 +23,7 @@ from django.db.models import SET_NULL, Sum
 
 from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.messages.archive_storage import get_messages_with_content
+from brokers.messages.archive.storage import get_messages_with_content
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, ArchiveSettings, LedgerBatch
 from brokers.registry.models import Broker
 from brokers.teams.models import Team

@@ -7,12 +7,12 @@ from http import HTTPStatus
 from typing import Any, Final, Protocol
 
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
-from brokers.messages.facts import fetch_queue_info
-from brokers.messages.memory_budget import count_messages_that_fit
-from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
-from brokers.messages.peek_report import PeekReport
-from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.peek.descriptions import describe_peek
+from brokers.messages.peek.planning import PeekMethod, needs_policy_consent
+from brokers.messages.peek.report import PeekReport
+from brokers.messages.queues.counts import fetch_live_counts
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading.memory_budget import count_messages_that_fit
 from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse

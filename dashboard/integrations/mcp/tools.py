@@ -19,10 +19,10 @@ from django.utils.html import strip_tags
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.units.plurals import pluralize
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.peek_planning import PeekMethod, PeekPlan, needs_policy_consent
-from brokers.messages.scan import PeekFilter
+from brokers.messages.peek.filtering import PeekFilter
+from brokers.messages.peek.planning import PeekMethod, PeekPlan, needs_policy_consent
 from brokers.metrics.lag.exits.failure_state import FailureState
 from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.lag.time_lag import LagSource

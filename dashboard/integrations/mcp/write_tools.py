@@ -15,9 +15,9 @@ from django.urls import reverse
 
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages.replay.dry_run_report import DryRun
+from brokers.messages.queues.unacked import describe_unacked_messages
+from brokers.messages.replay.preview.dry_run_report import DryRun
 from brokers.messages.replay.spec import MessageSelection
-from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker

@@ -8,7 +8,7 @@ from django.db.models import Count, Q, QuerySet, Sum
 
 from brokers.core.large_tables import match_unindexed
 from brokers.core.units.plurals import format_message_count
-from brokers.messages import archive_storage, archiving, safety_copies
+from brokers.messages.archive import archiving, safety_copies, storage
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
 from brokers.messages.undo.availability import UndoOffer, check_undo, has_undo_space
@@ -146,9 +146,7 @@ def describe_moved_copies(count: int) -> str:
 def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     """Count the archived messages of a broker by queue, including its safety copies and undo copies."""
     queues = (
-        archive_storage.get_messages_with_content()
-        .filter(match_unindexed("broker", broker.pk))
-        .values_list("vhost", "queue")
+        storage.get_messages_with_content().filter(match_unindexed("broker", broker.pk)).values_list("vhost", "queue")
     )
     counts = queues.annotate(total=Count("pk"), copies=Count("pk", filter=Q(place=Place.COPY)))
     losses = {row[:2]: _build_preview_item_for_archive(broker, *row) for row in counts}

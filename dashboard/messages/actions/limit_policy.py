@@ -5,9 +5,14 @@ from __future__ import annotations
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
-from brokers.messages.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.messages.delivery_limit.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.messages.delivery_limit.protective_policies import (
+    PolicyIgnoredError,
+    delete_policy,
+    save_policy,
+    verify_policy,
+)
 from brokers.messages.models import PolicyCopy
-from brokers.messages.protective_policies import PolicyIgnoredError, delete_policy, save_policy, verify_policy
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policies.copies import build_limit_policy_name, get_copied_settings

@@ -12,22 +12,22 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
 from brokers.core.units.plurals import format_message_count
-from brokers.messages import archiving
-from brokers.messages import publish as publishing
-from brokers.messages import scan as scanning
-from brokers.messages.archiver import ArchiveResult
+from brokers.messages.archive import archiving
+from brokers.messages.archive.consume_loop import ArchiveResult
+from brokers.messages.archive.safety_copies import describe_new_copies
 from brokers.messages.errors import ArchiveFullError
-from brokers.messages.export import ExportReport
-from brokers.messages.export import export_messages as exporting
-from brokers.messages.peek_planning import PeekPlan, QueueProperties
-from brokers.messages.peek_report import PeekReport
-from brokers.messages.peeking import peek_queue as run_peek
-from brokers.messages.publish import PublishOutcome, PublishStatus
-from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.read_decision import PeekRefusedError, plan_peek
-from brokers.messages.safety_copies import describe_new_copies
-from brokers.messages.spool import Spool
-from brokers.messages.streams import Start
+from brokers.messages.files.export import ExportReport
+from brokers.messages.files.export import export_messages as exporting
+from brokers.messages.files.spool import Spool
+from brokers.messages.peek import filtering as scanning
+from brokers.messages.peek.peeking import peek_queue as run_peek
+from brokers.messages.peek.planning import PeekPlan, QueueProperties
+from brokers.messages.peek.report import PeekReport
+from brokers.messages.peek.streams import Start
+from brokers.messages.publishing import publisher as publishing
+from brokers.messages.publishing.publisher import PublishOutcome, PublishStatus
+from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.reading.read_decision import PeekRefusedError, plan_peek
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

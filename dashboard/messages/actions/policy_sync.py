@@ -16,21 +16,21 @@ import msgspec
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.jobs.periodic.parts import record_failure, record_skip
-from brokers.messages import facts
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.limit_policy import describe_outdated_copy
-from brokers.messages.models import CopyProblem, PolicyCopy
-from brokers.messages.peek_planning import STOPPED_STATES, compute_delivery_limit
-from brokers.messages.protective_policies import (
+from brokers.messages.delivery_limit.limit_policy import describe_outdated_copy
+from brokers.messages.delivery_limit.protective_policies import (
     PolicyIgnoredError,
     delete_policy,
     replace_policy,
     save_policy,
 )
-from brokers.messages.queue_counts import fetch_queue_counts
-from brokers.messages.queue_lock import LEASE_MS, QueueBusyError, lock_idle_queue
-from brokers.messages.unacked import STATS_LAG_S
+from brokers.messages.models import CopyProblem, PolicyCopy
+from brokers.messages.peek.planning import STOPPED_STATES, compute_delivery_limit
+from brokers.messages.queues import facts
+from brokers.messages.queues.counts import fetch_queue_counts
+from brokers.messages.queues.unacked import STATS_LAG_S
+from brokers.messages.reading.queue_lock import LEASE_MS, QueueBusyError, lock_idle_queue
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.connection import connect

@@ -9,12 +9,12 @@ from django.db.models import QuerySet
 
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import Job
-from brokers.messages.archiving import get_archived_messages
+from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay import ledger
 from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.dry_run_report import DAMAGED
+from brokers.messages.replay.preview.dry_run_report import DAMAGED
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec, Target, parse_replay_spec
 from brokers.messages.undo.attempts import count_returned_originals

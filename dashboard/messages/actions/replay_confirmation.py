@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from brokers.jobs.models import Job
-from brokers.messages.queue_limits import get_limits_that_drop_messages
-from brokers.messages.replay import ledger
-from brokers.messages.replay.dry_run_report import DryRun
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.queues.free_space import get_limits_that_drop_messages
+from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST, describe_overflows
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.replay.target_warnings import ASKED_AT_MOST, describe_overflows
 from brokers.messages.undo.availability import UndoOffer, has_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from brokers.jobs.models import Job
-from brokers.messages.archiving import get_archived_messages
+from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.content.models import MAX_HEADER_PATH
 from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.header_edits import REQUIRED_HEADERS
-from brokers.messages.replay.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.preparing.header_edits import REQUIRED_HEADERS
+from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, REPLAY, Edit, MessageSelection, Spec, Target
 from brokers.messages.undo.availability import UndoOffer, check_undo
 from brokers.rabbitmq.amqp.connection import Connection, connect

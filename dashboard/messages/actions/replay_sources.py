@@ -14,11 +14,11 @@ import numpy as np
 from django.http import QueryDict
 
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.read_decision import decide_read
-from brokers.messages.replay.dry_run import forecast_replay_without_reading
-from brokers.messages.replay.dry_run_report import DryRun
-from brokers.messages.replay.queue_source import describe_replay_refusal
-from brokers.messages.replay.selection_filter import ReplayFilter
+from brokers.messages.reading.read_decision import decide_read
+from brokers.messages.replay.preparing.selection_filter import ReplayFilter
+from brokers.messages.replay.preview.dry_run import forecast_replay_without_reading
+from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.replay.sources.queue_source import describe_replay_refusal
 from brokers.messages.scans.archive_index.reading import count_damaged_messages
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection

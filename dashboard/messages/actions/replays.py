@@ -13,23 +13,23 @@ from django.db import transaction
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.models import Job
+from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive_notes import get_duplicate_warning
-from brokers.messages.archive_storage import iter_loaded_messages
-from brokers.messages.archiving import get_archived_messages
+from brokers.messages.archive.notes import get_duplicate_warning
+from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.errors import ArchiveUnreadableError, ReplayError
-from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.read_decision import PeekRefusedError
-from brokers.messages.replay.archive_source import row_to_delivery
-from brokers.messages.replay.dry_run import (
+from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.replay.preview.dry_run import (
     EXAMINED_AT_MOST,
     SEARCHED_AT_MOST,
     dry_run_replay,
     forecast_replay_from_scan,
     forecast_replay_of_messages,
 )
-from brokers.messages.replay.dry_run_report import DAMAGED, DryRun, HeldBackCount
+from brokers.messages.replay.preview.dry_run_report import DAMAGED, DryRun, HeldBackCount
 from brokers.messages.replay.replay_job import find_conflicting_job, start_replay
+from brokers.messages.replay.sources.archive_source import row_to_delivery
 from brokers.messages.undo.copies import count_damaged_copies
 from brokers.messages.undo.source import iter_source_messages
 from brokers.registry.models import Broker

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from brokers.messages.models import Scan
-from brokers.messages.replay.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference
 from brokers.messages.scans.selection import SelectedMessages
 from dashboard.messages.actions.replay_request import ReplayRequest

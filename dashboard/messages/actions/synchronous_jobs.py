@@ -10,9 +10,9 @@ from brokers.core.disk_full import is_disk_full
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.jobs.worker import run_job_now
 from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.messages.queries.replays.visible_replays import load_replays

@@ -11,10 +11,10 @@ from typing import Final
 from django.db import DatabaseError, transaction
 
 from brokers.core.units.plurals import format_message_count
+from brokers.messages.archive.durable_commits import durable_commits
+from brokers.messages.archive.safety_copies import ONLY_TAPPED, store_safety_copies
 from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.durable_commits import durable_commits
-from brokers.messages.safety_copies import ONLY_TAPPED, store_safety_copies
 from brokers.messages.tap.custody import Custody, Stranded
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act

@@ -15,12 +15,12 @@ from ninja import Query, Router, Status
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.messages.archiving import get_archived_messages
+from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
+from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
-from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import CrashProtection
-from brokers.messages.requeue_rules import get_requeue_rules
+from brokers.messages.peek.descriptions import describe_peek
+from brokers.messages.peek.planning import CrashProtection
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages

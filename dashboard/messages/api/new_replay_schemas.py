@@ -7,7 +7,7 @@ from typing import Annotated
 from ninja import Schema
 from pydantic import Field
 
-from brokers.messages.replay.changes import Action, Part
+from brokers.messages.replay.preview.changes import Action, Part
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.accounts.api.broker_names import SentBrokerId
 from dashboard.common.confirmations.api import Confirmable

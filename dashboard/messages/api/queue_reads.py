@@ -8,9 +8,9 @@ from django.http import HttpRequest
 from ninja import Router, Schema
 from pydantic import Field
 
-from brokers.messages.limit_policy import LimitPolicyPlan, LimitPolicyState
-from brokers.messages.queue_lock import find_leftover_temporary_policy
-from brokers.messages.scan_reach import plan_scan
+from brokers.messages.delivery_limit.limit_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.reading.queue_lock import find_leftover_temporary_policy
+from brokers.messages.scans.reach import plan_scan
 from brokers.messages.scans.store import MAX_MESSAGES
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_permission

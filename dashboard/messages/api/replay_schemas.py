@@ -8,7 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.jobs.models import JobState
-from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
+from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult
 from brokers.messages.replay.replay_outcome import Outcome
 from brokers.messages.replay.result_warnings import build_script_counts
 from dashboard.accounts.api.broker_names import BrokerId

@@ -15,8 +15,8 @@ from ninja import Query, Router, Status
 
 from brokers.core.units.quantities import find_decimal_warning
 from brokers.jobs.services import JobError
-from brokers.messages.amqp10_use import describe_amqp10_loss
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import Selection, select_messages

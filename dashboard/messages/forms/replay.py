@@ -11,7 +11,7 @@ from django import forms
 from django.http import QueryDict
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.messages.replay.dry_run_report import Risk, RiskCode
+from brokers.messages.replay.preview.dry_run_report import Risk, RiskCode
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, HeaderAction, MessageSelection
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError

@@ -14,8 +14,8 @@ from brokers.core.text.queue_links import build_dead_letters_url, build_place_qu
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.archive.space import count_messages_by_queue
 from brokers.messages.models import ArchivedMessage, Place, Scan
-from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
+from brokers.messages.scans.reach import estimate_scan_capacity
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.store import count_remaining_messages
 from brokers.metrics.series.metrics import Kind

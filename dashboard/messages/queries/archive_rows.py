@@ -16,11 +16,11 @@ from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.models import Job
 from brokers.messages.archive.damage import get_damaged_segments
+from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.archive.space import load_settings
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.models import ArchiveSegment, ReplayEdit
 from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.safety_copies import get_safety_copies
 from brokers.messages.scans.store import get_usable_scans
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights

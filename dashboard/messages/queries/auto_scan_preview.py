@@ -14,8 +14,6 @@ from brokers.core import clock
 from brokers.core.text.formats import format_duration
 from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
 from brokers.findings.health.duplicate_clusters import is_same_cluster
-from brokers.messages import facts
-from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.auto_scans import safety
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import checks, monitor, retention
@@ -26,7 +24,9 @@ from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, Fol
 from brokers.messages.auto_scans.read import predict_memory_obstacle
 from brokers.messages.auto_scans.safety import Obstacle
 from brokers.messages.auto_scans.status import PAUSED
-from brokers.messages.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.queues import facts
+from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.registry.details import QueueDetail

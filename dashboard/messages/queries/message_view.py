@@ -14,12 +14,12 @@ from django.utils.html import escape
 from django.utils.safestring import SafeString
 
 from brokers.core.text import formats
-from brokers.messages.bodies import escape_control_characters, format_body
+from brokers.messages.content.bodies import escape_control_characters, format_body
+from brokers.messages.content.death_history import restore_death_header
 from brokers.messages.content.decoding.body import Body, BodyForm
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import MASK, Content
 from brokers.messages.content.trace_links import build_trace_url
-from brokers.messages.death_history import restore_death_header
-from brokers.messages.failure_time import read_failure_time
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.json_fields import field_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties

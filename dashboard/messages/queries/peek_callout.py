@@ -6,10 +6,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.core.units.counts import parse_whole_count
-from brokers.messages.peek_descriptions import describe_peek, is_peek_harmless
-from brokers.messages.peek_planning import PeekMethod, PeekPlan, QueueProperties
-from brokers.messages.scan_reach import plan_scan
-from brokers.messages.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
+from brokers.messages.peek.descriptions import describe_peek, is_peek_harmless
+from brokers.messages.peek.planning import PeekMethod, PeekPlan, QueueProperties
+from brokers.messages.queues.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
+from brokers.messages.scans.reach import plan_scan
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

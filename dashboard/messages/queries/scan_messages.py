@@ -8,10 +8,10 @@ from urllib.parse import parse_qsl, urlencode
 
 from brokers.core.text import formats
 from brokers.messages.auto_scans.collected import is_collected
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import Content, ContentReader
-from brokers.messages.failure_time import read_failure_time
 from brokers.messages.models import ArchivedMessage, Scan
-from brokers.messages.replay.dead_lettered_again import read_replay_id
+from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
 from brokers.messages.scans.index import Rows, ScanIndex
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection

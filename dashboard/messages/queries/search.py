@@ -13,7 +13,7 @@ import numpy as np
 
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.jobs.models import Job
-from brokers.messages.bodies import format_body
+from brokers.messages.content.bodies import format_body
 from brokers.messages.content.reading import Content, load_content_reader
 from brokers.messages.groups.grouping import build_failure_group
 from brokers.messages.models import ArchivedMessage, Scan

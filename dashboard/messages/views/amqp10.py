@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.http import HttpRequest
 
-from brokers.messages.amqp10_use import has_amqp10_clients
+from brokers.messages.queues.amqp10_use import has_amqp10_clients
 from dashboard.accounts.audit import ActionRefusedError
 
 

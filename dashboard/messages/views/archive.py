@@ -16,11 +16,11 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.jobs.services import JobError
-from brokers.messages.amqp10_use import describe_amqp10_loss
 from brokers.messages.archive.contents import read_content
-from brokers.messages.archive_notes import count_restored_messages
-from brokers.messages.archive_storage import get_messages_with_content
+from brokers.messages.archive.notes import count_restored_messages
+from brokers.messages.archive.storage import get_messages_with_content
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.messages.undo.availability import UndoOffer
 from brokers.registry.models import Broker

@@ -9,7 +9,7 @@ import msgspec
 from django.core import signing
 from django.http import HttpRequest
 
-from brokers.messages.replay.dry_run_report import DryRun, Risk, RiskCode
+from brokers.messages.replay.preview.dry_run_report import DryRun, Risk, RiskCode
 from dashboard.common.confirmations.views import ConfirmationPrompt
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.queries.replays.checks import PreReplayCheck

@@ -22,13 +22,13 @@ from brokers.core.text.queue_links import (
     build_queue_url,
     get_failure_group_url,
 )
-from brokers.messages import archiving
-from brokers.messages.archive_notes import count_restored_messages
+from brokers.messages.archive import archiving
+from brokers.messages.archive.notes import count_restored_messages
+from brokers.messages.archive.safety_copies import get_queue_copies
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.models import Scan
-from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
-from brokers.messages.safety_copies import get_queue_copies
+from brokers.messages.reading.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms

@@ -12,8 +12,8 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.messages.replay.route_lookup import count_by_source_queue
-from brokers.messages.replay.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.routing.route_lookup import count_by_source_queue
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing.keys import BudgetSpentError

@@ -21,14 +21,14 @@ from brokers.core import clock
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.core.units.plurals import format_message_count
 from brokers.jobs.services import JobError
-from brokers.messages import archiving
-from brokers.messages.amqp10_use import describe_amqp10_loss
+from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
-from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
-from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
+from brokers.messages.peek.filtering import PeekFilter, Scan, group_peeked_messages
+from brokers.messages.peek.streams import parse_stream_offset
+from brokers.messages.queues.amqp10_use import describe_amqp10_loss
+from brokers.messages.reading.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
-from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor

@@ -25,13 +25,13 @@ from brokers.findings.health.models import Expectation
 from brokers.findings.models import SystemProblem
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import write_segments
-from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.models.archive import Place
-from brokers.messages.peek_report import PeekedMessage
-from brokers.messages.replay import ledger
+from brokers.messages.peek.report import PeekedMessage
+from brokers.messages.replay.recovery import ledger
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.rabbitmq.amqp.raw_message import RawMessage

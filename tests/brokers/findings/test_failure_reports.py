@@ -17,7 +17,7 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.findings.current import get_current_findings
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.models import NewestOnly
-from brokers.messages.queue_lock import lock_queue
+from brokers.messages.reading.queue_lock import lock_queue
 from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot

@@ -2,8 +2,8 @@
 
 import pytest
 
-from brokers.messages import queue_counts
-from brokers.messages.replay import disk_write
+from brokers.messages.queues import counts
+from brokers.messages.replay.sources import disk_write
 
 
 @pytest.fixture(autouse=True)
@@ -16,4 +16,4 @@ def quick_starts(request, monkeypatch):
 @pytest.fixture(autouse=True)
 def patient_peeks(monkeypatch):
     """Allow more time for requeued messages to return, as a quorum queue needs on a busy disk."""
-    monkeypatch.setattr(queue_counts, "_BACK_WITHIN_S", 20.0)
+    monkeypatch.setattr(counts, "_BACK_WITHIN_S", 20.0)

@@ -7,7 +7,7 @@ from django.db import OperationalError, connection
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.replay.spec import Target
 from dashboard.accounts.audit import ActionRefusedError

@@ -6,15 +6,17 @@ from contextlib import ExitStack
 
 import pytest
 
-from brokers.messages import archive_storage, archiver, archiving, peeking, queue_lock
-from brokers.messages.archive_notes import Doubt
-from brokers.messages.consumer_channel import ConsumerChannel
-from brokers.messages.facts import fetch_queue_info
+from brokers.messages.archive import archiving, consume_loop, storage
+from brokers.messages.archive.notes import Doubt
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
-from brokers.messages.peek_planning import CrashProtection, PeekMethod
-from brokers.messages.queue_counts import wait_for_requeue
-from brokers.messages.read_decision import PeekRefusedError
-from brokers.messages.reader import Reader
+from brokers.messages.peek import peeking
+from brokers.messages.peek.planning import CrashProtection, PeekMethod
+from brokers.messages.queues.counts import wait_for_requeue
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading import queue_lock
+from brokers.messages.reading.consumer_channel import ConsumerChannel
+from brokers.messages.reading.read_decision import PeekRefusedError
+from brokers.messages.reading.reader import Reader
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
@@ -195,7 +197,7 @@ def _crash_while_archiving(
         acknowledged.extend(tags)
 
     with monkeypatch.context() as patched:
-        patched.setattr(archiver, "_BATCH", 10)
+        patched.setattr(consume_loop, "_BATCH", 10)
         patched.setattr(Reader, "acknowledge", acknowledge_or_crash)
         with pytest.raises(KeyboardInterrupt):
             archiving.archive_messages(here, vhost, "dlq", 100, "")
@@ -279,7 +281,7 @@ def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, 
         connection.channel().declare_queue(b"work", ())
         here = register_test_broker(broker)
         routed = Delivery(1, False, b"amq.topic", b"order.created", b"\0\0", b"1")
-        archive_storage.insert_messages(here, vhost, "work", [routed], "ada")
+        storage.insert_messages(here, vhost, "work", [routed], "ada")
         assert put_back(here, vhost, "work", ArchivedMessage.objects.all()) == 1
         _, (message,) = receive_unacked(connection, "work", 1)
     assert (message.exchange, message.routing_key) == (b"", b"work")
@@ -295,9 +297,9 @@ def test_archived_message_cannot_be_sent_by_two_processes(broker: TestBroker, vh
     archiving.archive_messages(here, vhost, "dlq", 3, "ada")
     rows = list(archiving.get_archived_messages(here, vhost, "dlq"))
     replay = enqueue_replay(here, vhost, "dlq", from_archive=True)
-    assert archive_storage.claim_messages_for_sending([row.pk for row in rows[:2]], None) == {rows[0].pk, rows[1].pk}
-    assert archive_storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
-    assert archive_storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
+    assert storage.claim_messages_for_sending([row.pk for row in rows[:2]], None) == {rows[0].pk, rows[1].pk}
+    assert storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
+    assert storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
 
 
 def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost: str, address: Address) -> None:
@@ -318,7 +320,7 @@ def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
     here = register_test_broker(broker)
     ids = [b"%d" % number for number in range(60)]
     messages = [Delivery(1, False, b"", b"dlq", encode_properties(Properties(message_id=one)), b"{}") for one in ids]
-    rows = archive_storage.store_messages(here, vhost, "dlq", messages, "")
+    rows = storage.store_messages(here, vhost, "dlq", messages, "")
     publish = Channel.publish
 
     def misroute_last(channel: Channel, exchange: bytes, key: bytes, properties: bytes, body: bytes) -> int:
@@ -337,14 +339,14 @@ def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
 def store_messages(*bodies: bytes) -> tuple[Broker, list[ArchivedMessage]]:
     """Archive messages of a queue `dlq` without contacting a broker."""
     here = make_broker()
-    return here, archive_storage.store_messages(
+    return here, storage.store_messages(
         here, "/", "dlq", [Delivery(1, False, b"", b"dlq", b"\0\0", one) for one in bodies], ""
     )
 
 
 def test_message_being_sent_cannot_be_deleted() -> None:
     _, rows = store_messages(b"1", b"2")
-    archive_storage.claim_messages_for_sending([row.pk for row in rows[:1]], None)
+    storage.claim_messages_for_sending([row.pk for row in rows[:1]], None)
     assert archiving.discard_messages(ArchivedMessage.objects.all()) == 1
     assert [read_body(row) for row in ArchivedMessage.objects.order_by("pk")] == [b"1", b""]
 
@@ -375,8 +377,8 @@ def test_process_that_lost_its_lock_does_not_modify_messages() -> None:
         with queue_lock.lock_queue(here, "/", "dlq"):
             QueueHold.objects.update(claimed_until_ms=0)
             second.enter_context(queue_lock.lock_queue(here, "/", "dlq"))
-            archive_storage.claim_messages_for_sending([row.pk for row in rows], None)
+            storage.claim_messages_for_sending([row.pk for row in rows], None)
         message = ArchivedMessage.objects.get()
         assert (message.place, message.acknowledged) == (Place.LEAVING, False)
     message.refresh_from_db()
-    assert (message.place, message.note) == (Place.HERE, archive_storage.IN_DOUBT)
+    assert (message.place, message.note) == (Place.HERE, storage.IN_DOUBT)

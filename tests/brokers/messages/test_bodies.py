@@ -13,7 +13,7 @@ import zstandard
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.bodies import format_body
+from brokers.messages.content.bodies import format_body
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import ContentReader

@@ -10,8 +10,9 @@ from collections import Counter
 import pika
 import pytest
 
-from brokers.messages.replay import disk_write, ledger
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.replay.sources import disk_write
 from brokers.messages.replay.spec import Target, parse_replay_spec
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.messages.queries.replays.visible_replays import Replay

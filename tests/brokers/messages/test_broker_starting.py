@@ -6,8 +6,8 @@ from collections import deque
 
 import pytest
 
-from brokers.messages.replay.mover import MessageMover
-from brokers.messages.replay.queue_pass import QueueReplayAttempt
+from brokers.messages.replay.sending.mover import MessageMover
+from brokers.messages.replay.sources.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties

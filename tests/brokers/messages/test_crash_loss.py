@@ -7,7 +7,7 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay import disk_write
+from brokers.messages.replay.sources import disk_write
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.state import load_watch
 from tests.brokers.messages.test_replay_failures import running, wait_for_job

@@ -6,10 +6,10 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.jobs.models import Job
-from brokers.messages.replay import departures as found
-from brokers.messages.replay import ledger
-from brokers.messages.replay.departures import RedeliveryCheckResult, load_redelivery_tracker
-from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.messages.replay.recovery import departures as found
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.recovery.departures import RedeliveryCheckResult, load_redelivery_tracker
+from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.polling.models import BrokerEvent
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from brokers.messages.replay.target_warnings import describe_rejection_risk
+from brokers.messages.replay.preview.target_warnings import describe_rejection_risk
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.topology.reading import Topology
 from tests.support.cases import all_cases

@@ -7,8 +7,8 @@ from django.db.models import Q
 
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay import ledger
-from brokers.messages.replay.ledger import Entry, LoggedMessage, MessageOutcome
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.recovery.ledger import Entry, LoggedMessage, MessageOutcome
 
 INTENT, SENT, DOUBT, HELD = (MessageOutcome[name] for name in ("INTENT", "SENT", "DOUBT", "HELD"))
 

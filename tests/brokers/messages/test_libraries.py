@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.failure_time import read_failure_time
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.groups import compute_group
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.properties import NONE

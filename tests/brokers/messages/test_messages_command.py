@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.messages import export
-from brokers.messages.memory_budget import REORDERED
+from brokers.messages.files import export
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek_report import PeekReport
-from brokers.messages.peeking import peek_queue
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.peek.report import PeekReport
+from brokers.messages.reading.memory_budget import REORDERED
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.messages.dead_letters import Shop, register_test_broker

@@ -11,23 +11,20 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
-from brokers.messages import archiving, facts, peeking, queue_counts, queue_lock, reader
+from brokers.messages.archive import archiving
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
-from brokers.messages.peek_planning import QueueProperties
-from brokers.messages.replay import (
-    archive_pass,
-    departures,
-    ledger,
-    mover,
-    preparation,
-    queue_pass,
-    queue_source,
-    replay_pass,
-    run,
-)
-from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.routes import Routes
+from brokers.messages.peek import peeking
+from brokers.messages.peek.planning import QueueProperties
+from brokers.messages.queues import counts, facts
+from brokers.messages.reading import queue_lock, reader
+from brokers.messages.replay import run
+from brokers.messages.replay.preparing import preparation
+from brokers.messages.replay.recovery import departures, ledger
+from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.replay.routing.routes import Routes
+from brokers.messages.replay.sending import mover
+from brokers.messages.replay.sources import archive_pass, queue_pass, queue_source, replay_pass
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
@@ -181,7 +178,7 @@ def model(monkeypatch):
 
     monkeypatch.setattr(facts, "fetch_queue_info", read_queue)
     monkeypatch.setattr(facts, "get_queue_amqp_address", lambda *_: None)
-    for module in (peeking, queue_counts, archiving, archive_pass, queue_pass, run):
+    for module in (peeking, counts, archiving, archive_pass, queue_pass, run):
         monkeypatch.setattr(module, "connect", made.connect)
     for module in (archive_pass, queue_pass, run):
         monkeypatch.setattr(module, "get_amqp_address", lambda *_: None)
@@ -195,8 +192,8 @@ def model(monkeypatch):
     monkeypatch.setattr(preparation, "_has_impersonator_tag", lambda _: False)
     monkeypatch.setattr(run, "_sleep_interruptibly", lambda running, _: running.raise_if_stop_requested())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
-    monkeypatch.setattr(queue_counts, "_BACK_WITHIN_S", 0.0)
-    monkeypatch.setattr(queue_counts, "_COUNTING_S", 0.0)
+    monkeypatch.setattr(counts, "_BACK_WITHIN_S", 0.0)
+    monkeypatch.setattr(counts, "_COUNTING_S", 0.0)
     return made
 
 

@@ -2,7 +2,7 @@
 
 from django.http import QueryDict
 
-from brokers.messages.replay.outgoing import REPLAY_KEY, REPLAYS, MessagePreparer, read_publish_id
+from brokers.messages.replay.preparing.outgoing import REPLAY_KEY, REPLAYS, MessagePreparer, read_publish_id
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field

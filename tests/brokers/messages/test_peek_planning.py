@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import (
+from brokers.messages.delivery_limit.safety_net import build_temporary_policy
+from brokers.messages.peek.descriptions import describe_peek
+from brokers.messages.peek.planning import (
     ArchiveReason,
     CrashProtection,
     DeadLetterSourceQueue,
@@ -22,7 +23,6 @@ from brokers.messages.peek_planning import (
     can_requeue_safely,
     compute_delivery_limit,
 )
-from brokers.messages.safety_net import build_temporary_policy
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.policy import does_pattern_match_name
 from tests.brokers.messages.strategies import seeded

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.messages.facts import fetch_queue_info
-from brokers.messages.peek_planning import (
+from brokers.messages.delivery_limit.safety_net import build_temporary_policy
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.peek.planning import (
     CrashProtection,
     DeadLetterSourceQueue,
     PeekMethod,
@@ -15,9 +16,8 @@ from brokers.messages.peek_planning import (
     build_peek_plan,
     compute_delivery_limit,
 )
-from brokers.messages.peeking import peek_queue
-from brokers.messages.read_decision import plan_peek
-from brokers.messages.safety_net import build_temporary_policy
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading.read_decision import plan_peek
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.messages import peeking
-from brokers.messages.replay import mover
+from brokers.messages.peek import peeking
+from brokers.messages.replay.sending import mover
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties

@@ -3,12 +3,12 @@
 import pika
 import pytest
 
-from brokers.messages import archive_storage
+from brokers.messages.archive import storage
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay import doubt_decisions, ledger
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.peek.filtering import peek_and_group_messages
+from brokers.messages.replay.recovery import doubt_decisions, ledger
+from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.messages.scan import peek_and_group_messages
 from brokers.rabbitmq.amqp.connection import connect
 from tests.brokers.messages.test_amqp_client import build_amqp_address
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
@@ -163,7 +163,7 @@ def test_replays_messages_from_the_archive(broker, vhost, shop):
     with connect(build_amqp_address(broker, vhost), "test") as connection:
         channel = connection.channel()
         found = [channel.get(b"dead"), channel.get(b"dead")]
-        archive_storage.store_messages(source, vhost, "dead", found, "somebody")
+        storage.store_messages(source, vhost, "dead", found, "somebody")
         channel.ack(found[1].tag, multiple=True)
     job = replay(source, vhost, from_archive=True)
     assert counts(job) == SENT | {"sent": 2}

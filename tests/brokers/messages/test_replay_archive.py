@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from brokers.jobs import services as jobs
-from brokers.messages import archiving
-from brokers.messages.archive_notes import Doubt, read_doubt
+from brokers.messages.archive import archiving
+from brokers.messages.archive.notes import Doubt, read_doubt
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.channel import Channel

@@ -7,10 +7,12 @@ import pytest
 from django.db import connections
 
 from brokers.jobs import services as jobs
-from brokers.messages import consumer_channel, peeking
-from brokers.messages.replay import ledger, mover
-from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.mover import MessageMover
+from brokers.messages.peek import peeking
+from brokers.messages.reading import consumer_channel
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.replay.sending import mover
+from brokers.messages.replay.sending.mover import MessageMover
 from brokers.messages.replay.spec import Target
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline

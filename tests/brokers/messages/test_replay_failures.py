@@ -10,7 +10,7 @@ import pytest
 from django.db import connections
 
 from brokers.jobs.models import Job
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import Target
 from brokers.registry import services

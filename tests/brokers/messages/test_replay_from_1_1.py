@@ -5,10 +5,10 @@ import pika
 import pytest
 
 from brokers.core import clock
+from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.models import LedgerBatch
+from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
 from brokers.messages.replay.spec import Target
-from brokers.messages.safety_copies import get_safety_copies
-from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

@@ -9,17 +9,18 @@ from django.db import connections
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
-from brokers.messages import archiving, peeking
-from brokers.messages.archive_notes import Doubt
+from brokers.messages.archive import archiving
+from brokers.messages.archive.notes import Doubt
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
-from brokers.messages.queue_lock import QueueLock
-from brokers.messages.replay import doubt_decisions, ledger
-from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.departures import load_redelivery_tracker
-from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.queue_pass import QueueReplayAttempt
+from brokers.messages.peek import peeking
+from brokers.messages.peek.filtering import PeekFilter, peek_and_group_messages
+from brokers.messages.reading.queue_lock import QueueLock
+from brokers.messages.replay.recovery import doubt_decisions, ledger
+from brokers.messages.replay.recovery.departures import load_redelivery_tracker
+from brokers.messages.replay.recovery.ledger import MessageOutcome
+from brokers.messages.replay.sending.batch_publisher import BatchPublisher
+from brokers.messages.replay.sources.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline

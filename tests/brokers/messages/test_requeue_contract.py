@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from brokers.messages.peek_planning import (
+from brokers.messages.delivery_limit.requeue_rules import DeadLetteredCount, get_requeue_rules
+from brokers.messages.peek.planning import (
     DeadLetterSourceQueue,
     PeekMethod,
     QueueProperties,
@@ -15,7 +16,6 @@ from brokers.messages.peek_planning import (
     can_requeue_safely,
     compute_delivery_limit,
 )
-from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.traffic.requeue_probe import MAX_REQUEUES, METHODS, RequeueProbe
 

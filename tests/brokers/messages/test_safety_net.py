@@ -6,10 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from brokers.messages import archiving, interrupted_reads, queue_lock
-from brokers.messages.facts import fetch_queue_info
+from brokers.messages.archive import archiving
+from brokers.messages.delivery_limit import interrupted_reads
 from brokers.messages.models import ArchivedMessage, QueueHold
-from brokers.messages.peek_planning import CrashProtection
+from brokers.messages.peek.planning import CrashProtection
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading import queue_lock
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.fields import Field

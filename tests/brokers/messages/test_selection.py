@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.failure_time import read_failure_time
-from brokers.messages.replay.selection_filter import ReplayFilter
+from brokers.messages.replay.preparing.selection_filter import ReplayFilter
 from brokers.messages.replay.spec import MessageSelection
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field

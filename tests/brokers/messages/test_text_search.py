@@ -2,7 +2,7 @@
 
 import json
 
-from brokers.messages.text_search import build_search_variants
+from brokers.messages.content.text_search import build_search_variants
 from tests.support.cases import all_cases
 
 ORDER = {"order": {"id": 8841, "lines": [1, 2]}, "note": "a, b"}

@@ -6,15 +6,16 @@ from urllib.parse import quote
 import pytest
 
 from brokers.jobs import services as jobs
-from brokers.messages import memory_budget, peeking
-from brokers.messages.facts import fetch_queue_record
-from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peeking import peek_queue
-from brokers.messages.prefetch import PrefetchPlanner
-from brokers.messages.read_decision import plan_peek
-from brokers.messages.replay import arrivals
-from brokers.messages.replay.doubt_log import TargetSearchResult
+from brokers.messages.peek import peeking
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.queues.facts import fetch_queue_record
+from brokers.messages.reading import memory_budget
+from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.reading.prefetch import PrefetchPlanner
+from brokers.messages.reading.read_decision import plan_peek
+from brokers.messages.replay.recovery import arrivals
+from brokers.messages.replay.recovery.doubt_log import TargetSearchResult
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.management.structs import Node
 from dashboard.accounts.models import Role

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.messages.publish import PublishStatus, publish_messages
+from brokers.messages.publishing.publisher import PublishStatus, publish_messages
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.connect.check import CheckStatus, run_connection_test

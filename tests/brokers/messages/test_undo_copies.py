@@ -9,12 +9,14 @@ from django.db import OperationalError
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
-from brokers.messages import archiving, peeking
+from brokers.messages.archive import archiving
 from brokers.messages.archive.space import measure_undo_space, update_settings
-from brokers.messages.replay import departures, ledger, mover
-from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
-from brokers.messages.replay.queue_source import QueueSource
+from brokers.messages.peek import peeking
+from brokers.messages.replay.recovery import departures, ledger
+from brokers.messages.replay.recovery.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.replay.sending import mover
+from brokers.messages.replay.sending.batch_publisher import BatchPublisher
+from brokers.messages.replay.sources.queue_source import QueueSource
 from brokers.messages.replay.spec import Target
 from brokers.messages.undo.copies import iter_undo_copies
 from dashboard.accounts.audit import get_command_line_actor

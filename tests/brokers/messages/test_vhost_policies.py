@@ -7,11 +7,12 @@ from typing import Any
 
 import pytest
 
-from brokers.messages import peeking, queue_lock
-from brokers.messages.facts import fetch_queue_info
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peek_planning import CrashProtection, PeekMethod
-from brokers.messages.read_decision import PeekRefusedError
+from brokers.messages.peek import peeking
+from brokers.messages.peek.planning import CrashProtection, PeekMethod
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading import queue_lock
+from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.rabbitmq.policies.vhost import VhostPolicies

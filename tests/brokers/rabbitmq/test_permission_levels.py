@@ -18,10 +18,12 @@ from brokers.cluster.probe import flow
 from brokers.cluster.probe import services as probes
 from brokers.cluster.probe.load import processes
 from brokers.cluster.probe.load.settings import LoadTestSettings
-from brokers.messages import archiving, peeking, queue_lock
-from brokers.messages.facts import fetch_queue_info
-from brokers.messages.peek_planning import CrashProtection
-from brokers.messages.peek_report import PeekedMessage
+from brokers.messages.archive import archiving
+from brokers.messages.peek import peeking
+from brokers.messages.peek.planning import CrashProtection
+from brokers.messages.peek.report import PeekedMessage
+from brokers.messages.queues.facts import fetch_queue_info
+from brokers.messages.reading import queue_lock
 from brokers.rabbitmq.connect import permission_levels
 from brokers.rabbitmq.connect.amqp_steps import run_amqp_checks
 from brokers.rabbitmq.connect.features import GrantedPermissions, check_available_features

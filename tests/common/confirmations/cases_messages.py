@@ -13,9 +13,9 @@ from typing import Any
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages import archive_storage, archiving
+from brokers.messages.archive import archiving, storage
 from brokers.messages.groups import compute_group
-from brokers.messages.peeking import peek_queue
+from brokers.messages.peek.peeking import peek_queue
 from dashboard.accounts.rights import load_rights
 from dashboard.common.confirmations.preview import DestructiveAction
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
@@ -65,7 +65,7 @@ def archive(scene: Scene, count: int) -> None:
 
 
 def count_archived(_scene: Scene) -> int:
-    return archive_storage.get_stored_messages().count()
+    return storage.get_stored_messages().count()
 
 
 def dry_run_page(scene: Scene, action: str = "replay", **fields: str) -> Previewed:

@@ -7,7 +7,7 @@ from django.db import connection
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments
-from brokers.messages.archive_storage import get_messages_with_content, insert_messages
+from brokers.messages.archive.storage import get_messages_with_content, insert_messages
 from brokers.messages.models import ArchiveSegment, Place
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
-from brokers.messages.archive_notes import Doubt
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.notes import Doubt
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.install.backup.backup_writer import write_backup_file

@@ -17,8 +17,8 @@ from brokers.messages.archive.upkeep import merge_small_segments
 from brokers.messages.auto_scans.collecting.schedule import list_available_queues
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, LedgerBatch, Place, ReplayEdit
-from brokers.messages.replay import ledger
 from brokers.messages.replay.attachment import Attachment, save_attachment
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.spec import Edit
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor

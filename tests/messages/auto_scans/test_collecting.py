@@ -13,14 +13,16 @@ import pytest
 from brokers.jobs.models import Job
 from brokers.jobs.services import cancel_job, pause_job
 from brokers.jobs.worker import Worker
-from brokers.messages import archive_storage, facts, peeking
+from brokers.messages.archive import storage
 from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.auto_scans.collecting import checks, job
 from brokers.messages.auto_scans.collecting.schedule import start_collecting
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.limit_policy import build_limit_policy_name
+from brokers.messages.delivery_limit.limit_policy import build_limit_policy_name
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
-from brokers.messages.reader import Reader
+from brokers.messages.peek import peeking
+from brokers.messages.queues import facts
+from brokers.messages.reading.reader import Reader
 from brokers.messages.replay.spec import Target
 from dashboard.accounts.audit import ActionRefusedError, get_startup_actor
 from dashboard.accounts.models import AuditEntry
@@ -91,9 +93,9 @@ def run_worker():
 
 @pytest.fixture
 def slow_storage(monkeypatch):
-    insert = archive_storage.insert_messages
+    insert = storage.insert_messages
     monkeypatch.setattr(peeking, "compute_prefetch", lambda *_: 5)
-    monkeypatch.setattr(archive_storage, "insert_messages", lambda *a, **k: time.sleep(0.1) or insert(*a, **k))
+    monkeypatch.setattr(storage, "insert_messages", lambda *a, **k: time.sleep(0.1) or insert(*a, **k))
 
 
 def test_crashes_drop_no_message_that_arrived_over_the_delivery_limit(broker, site):
@@ -103,7 +105,7 @@ def test_crashes_drop_no_message_that_arrived_over_the_delivery_limit(broker, si
     wait_for_depth(site, 3)
     confirm_collecting(site.broker, site.vhost, QUEUE)
     policies = site.server.api("GET", f"policies/{site.vhost}")
-    for owner, name in (archive_storage, "insert_messages"), (Reader, "acknowledge"):
+    for owner, name in (storage, "insert_messages"), (Reader, "acknowledge"):
         crash(site, owner, name)
         wait_for_depth(site, 3)
     assert collect_now(site.broker).state == "done"
@@ -121,7 +123,7 @@ def test_a_limit_that_stays_is_refused_or_never_used_up(broker, site):
     else:
         confirm_collecting(site.broker, site.vhost, QUEUE)
         for _ in range(checks.MAX_INTERRUPTIONS):
-            crash(site, archive_storage, "insert_messages")
+            crash(site, storage, "insert_messages")
             wait_for_depth(site, 3)
         collect_now(site.broker)
         assert get_reason() == checks.INTERRUPTED.reason
@@ -226,7 +228,7 @@ def test_messages_stay_until_the_archive_can_take_them(broker, site, monkeypatch
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(archive_storage, "insert_messages", fill_disk)
+        patch.setattr(storage, "insert_messages", fill_disk)
         collect_now(site.broker)
     assert get_reason() == checks.DISK_FULL.reason
     wait_for_depth(site, left)

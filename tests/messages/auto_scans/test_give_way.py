@@ -11,9 +11,9 @@ import pytest
 from brokers.jobs import worker
 from brokers.jobs.models import Job
 from brokers.messages.auto_scans import give_way, read
-from brokers.messages.facts import get_api_as_management_user
-from brokers.messages.peeking import peek_queue
-from brokers.messages.read_decision import plan_peek
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.queues.facts import get_api_as_management_user
+from brokers.messages.reading.read_decision import plan_peek
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans.job import start_scan
 from brokers.rabbitmq.operations.operation import Step

@@ -9,8 +9,8 @@ import pytest
 from brokers.jobs import running_job, worker
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.jobs.services import cancel_job
-from brokers.messages import peeking
-from brokers.messages.read_decision import PeekRefusedError
+from brokers.messages.peek import peeking
+from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.queue_read import read_queue
 from tests.messages.auto_scans.site import Site

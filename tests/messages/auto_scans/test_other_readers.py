@@ -5,12 +5,12 @@ from __future__ import annotations
 import pika
 import pytest
 
-from brokers.messages import peeking
 from brokers.messages.auto_scans.collecting import checks, clients, monitor
 from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
 from brokers.messages.models import ArchiveSettings
+from brokers.messages.peek import peeking
 from brokers.messages.replay.spec import Target
 from brokers.problems.detection.detectors.stopped_collecting import DETECTOR
 from dashboard.accounts.models import AuditEntry, Role

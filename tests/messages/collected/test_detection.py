@@ -14,7 +14,7 @@ from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.models import DetectorRecord
 from brokers.findings.storage import load_findings
 from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.messages.models import ArchivedMessage
 from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns

@@ -13,7 +13,7 @@ from django.test import Client
 from django.urls import reverse
 
 from brokers.core.clock import now_ms
-from brokers.messages.archiving import archive_messages
+from brokers.messages.archive.archiving import archive_messages
 from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.messages.models import Scan

@@ -25,7 +25,7 @@ from django.core.management import call_command
 from django.test import Client
 
 from brokers.jobs.models import LIVE, Job
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from brokers.messages.replay.spec import MessageSelection, Target

@@ -10,7 +10,7 @@ import pika
 import pytest
 from django.template.loader import render_to_string
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.masking.detectors import RECOMMENDED
 from brokers.messages.content.masking.rules import Rules
 from brokers.messages.content.models import MaskingRule

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.messages.facts import fetch_queue_info
+from brokers.messages.queues.facts import fetch_queue_info
 from brokers.metrics.lag import state
 from brokers.metrics.lag.queue_trends import QueuePoll, QueueTrends
 from brokers.metrics.series.metrics import Kind

@@ -8,7 +8,7 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import Job
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

@@ -9,9 +9,10 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
-from brokers.messages import archive_storage, archiving, interrupted_reads
+from brokers.messages.archive import archiving, storage
+from brokers.messages.archive.notes import ArchiveNote
 from brokers.messages.archive.space import count_messages_by_queue, update_settings
-from brokers.messages.archive_notes import ArchiveNote
+from brokers.messages.delivery_limit import interrupted_reads
 from brokers.messages.models import ArchiveSegment, ReplayEdit
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -101,9 +102,9 @@ def test_row_shows_each_reason_and_the_first_expiry() -> None:
         days = row.expires_at and round((row.expires_at - clock.now()) / dt.timedelta(days=1))
         return dict(row.reasons), days, row.kept_until
 
-    archive_storage.insert_messages(broker, "/", "dead", [MESSAGE] * 2, "", ttl_ms=5 * clock.DAY_MS)
+    storage.insert_messages(broker, "/", "dead", [MESSAGE] * 2, "", ttl_ms=5 * clock.DAY_MS)
     assert read_row() == ({"Moved here by following the queue.": 2}, 5, "")
-    archive_storage.insert_messages(broker, "/", "dead", [MESSAGE], "", [ArchiveNote(interrupted_reads.RESCUED)])
+    storage.insert_messages(broker, "/", "dead", [MESSAGE], "", [ArchiveNote(interrupted_reads.RESCUED)])
     reasons, days, kept_until = read_row()
     assert reasons["Saved by Warren, because RabbitMQ would have dropped the messages."] == 1
     assert (days, kept_until) == (5, "replayed or deleted")

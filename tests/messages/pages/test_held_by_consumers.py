@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.messages.replay.dry_run import dry_run_replay
+from brokers.messages.queues.unacked import count_unacked_messages
+from brokers.messages.replay.preview.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec
-from brokers.messages.unacked import count_unacked_messages
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role

@@ -9,7 +9,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import Job
-from brokers.messages import archiving, safety_copies
+from brokers.messages.archive import archiving, safety_copies
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.spec import Target

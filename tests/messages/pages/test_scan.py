@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 
 from brokers.messages import groups
-from brokers.messages import scan as scanning
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.peek_planning import QueueProperties, build_peek_plan
-from brokers.messages.peek_report import PeekedMessage, PeekReport
-from brokers.messages.peeking import peek_queue
-from brokers.messages.scan import (
+from brokers.messages.peek import filtering as scanning
+from brokers.messages.peek.filtering import (
     MOST_GROUPS,
     FailureGroupCounter,
     PeekFilter,
     group_peeked_messages,
     peek_and_group_messages,
 )
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.peek.planning import QueueProperties, build_peek_plan
+from brokers.messages.peek.report import PeekedMessage, PeekReport
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table

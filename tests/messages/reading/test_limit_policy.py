@@ -5,8 +5,8 @@ import shlex
 import pytest
 
 from brokers.core import clock
-from brokers.messages.queue_lock import release_abandoned_locks
-from brokers.messages.read_decision import decide_read
+from brokers.messages.reading.queue_lock import release_abandoned_locks
+from brokers.messages.reading.read_decision import decide_read
 from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor

@@ -6,10 +6,10 @@ import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
 from brokers.core import clock
-from brokers.messages import queue_lock
 from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peeking import peek_queue
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.reading import queue_lock
 from brokers.messages.replay import run
 from brokers.messages.replay.spec import Target
 from brokers.problems.detection.detectors import disappearances

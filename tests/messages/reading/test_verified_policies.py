@@ -4,10 +4,10 @@ import pytest
 from django.urls import reverse
 
 from brokers.core import clock
-from brokers.messages import requeue_rules, safety_net
+from brokers.messages.delivery_limit import requeue_rules, safety_net
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peeking import peek_queue
-from brokers.messages.replay.dry_run import dry_run_replay
+from brokers.messages.peek.peeking import peek_queue
+from brokers.messages.replay.preview.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.policies import policy as policy_table
 from tests.messages.auto_scans.site import build_body

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages import archive_storage
+from brokers.messages.archive import storage
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -59,9 +59,7 @@ def api():
 def source(watched_broker, vhost, shop):
     """A broker whose queue `dead` has one message, and another in the archive."""
     shop.dead_letter([b"a"])
-    archive_storage.insert_messages(
-        watched_broker, vhost, "dead", [Delivery(1, False, b"", b"work", b"\0\0", b"b")], ""
-    )
+    storage.insert_messages(watched_broker, vhost, "dead", [Delivery(1, False, b"", b"work", b"\0\0", b"b")], "")
     register_queue(watched_broker, vhost, "dead")
     return watched_broker
 

@@ -6,8 +6,8 @@ import pytest
 from django.test import Client
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay import doubt_decisions, ledger
-from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.messages.replay.recovery import doubt_decisions, ledger
+from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
 from brokers.messages.replay.spec import REPLAY, Spec, Target, UnconfirmedMessages, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

@@ -15,10 +15,12 @@ from django.test import Client
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.models import ArchivedMessage, LedgerBatch
-from brokers.messages.replay import doubt_log, ledger, mover, run
-from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
-from brokers.messages.replay.ledger import REDELIVERED_NOTE, Entry, MessageOutcome
+from brokers.messages.replay import run
+from brokers.messages.replay.recovery import doubt_log, ledger
+from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
+from brokers.messages.replay.recovery.ledger import REDELIVERED_NOTE, Entry, MessageOutcome
+from brokers.messages.replay.sending import mover
+from brokers.messages.replay.sending.batch_publisher import BatchPublisher
 from brokers.messages.replay.spec import Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens

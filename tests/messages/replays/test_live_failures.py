@@ -6,13 +6,13 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import resume_job
-from brokers.messages import peeking
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.auto_scans.collecting import job as collecting_job
 from brokers.messages.auto_scans.collecting.schedule import start_collecting
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.auto_scans.scheduler import start_next_scan
 from brokers.messages.models import ArchiveSettings, RepeatFailure
+from brokers.messages.peek import peeking
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch import collecting, failures
 from brokers.messages.replay.watch.repeat_failures import delete_old_failures

@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.replay import crash_loss
+from brokers.messages.replay.recovery import crash_loss
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.replay.watch import failures
 from brokers.messages.scans.job import start_scan

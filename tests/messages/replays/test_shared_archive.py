@@ -7,10 +7,11 @@ from django.db import OperationalError, connection
 
 from brokers.jobs.models import Job
 from brokers.jobs.services import BusyError, cancel_job
-from brokers.messages import archiving, peeking
+from brokers.messages.archive import archiving
 from brokers.messages.models import Scan
-from brokers.messages.replay.archive_source import ArchiveSource
+from brokers.messages.peek import peeking
 from brokers.messages.replay.replay_job import start_replay
+from brokers.messages.replay.sources.archive_source import ArchiveSource
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scans.store import get_scan_id
 from tests.messages.replays.dialogs import open_replay_dialog

@@ -4,13 +4,13 @@ import pytest
 
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
-from brokers.messages import archive_storage, archiving, safety_copies
+from brokers.messages.archive import archiving, safety_copies, storage
 from brokers.messages.archive.contents import read_content
+from brokers.messages.archive.notes import ArchiveNote, Doubt
 from brokers.messages.archive.space import count_messages_by_queue, update_settings
-from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchiveSegment, FailureGroup
-from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
+from brokers.messages.replay.recovery.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.scans.index import load_index
@@ -35,7 +35,7 @@ DELIVERIES = [Delivery(1, False, b"orders", b"key", b"\x10\x00\x02", body) for b
 def offline():
     """An unreachable broker with archived messages."""
     broker = make_broker()
-    archive_storage.insert_messages(broker, "/", "dead", DELIVERIES, "")
+    storage.insert_messages(broker, "/", "dead", DELIVERIES, "")
     return broker
 
 
@@ -182,7 +182,7 @@ def test_erase_requires_the_permission_and_the_count(offline, api):
 
 def test_undoing_a_deletion_keeps_the_duplicate_warning(watched_broker, vhost, shop, api):
     notes = [ArchiveNote(), ArchiveNote(doubt=Doubt.RESTORED), ArchiveNote()]
-    archive_storage.insert_messages(watched_broker, vhost, "dead", DELIVERIES, "", notes)
+    storage.insert_messages(watched_broker, vhost, "dead", DELIVERIES, "", notes)
     deletion_id = discard(api, watched_broker, vhost=vhost)["replay_id"]
     api.call("POST", f"/replays/{deletion_id}/put-back")
     run_job()
@@ -198,9 +198,7 @@ def test_undoing_a_deletion_keeps_the_duplicate_warning(watched_broker, vhost, s
 
 
 def test_undone_deletion_keeps_each_ttl_and_is_no_arrival(offline, api):
-    archive_storage.insert_messages(
-        offline, "/", "dead", [Delivery(1, False, b"", b"", b"\0\0", b"c")], "", ttl_ms=9000
-    )
+    storage.insert_messages(offline, "/", "dead", [Delivery(1, False, b"", b"", b"\0\0", b"c")], "", ttl_ms=9000)
     api.call("POST", f"/replays/{discard(api, offline)['replay_id']}/put-back")
     run_job()
     rows = archiving.get_archived_messages(offline, "/", "dead")

@@ -14,7 +14,7 @@ from brokers.core import clock
 from brokers.core.due_queries import has_rows
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages, read_content
-from brokers.messages.archive_storage import get_stored_messages, insert_messages
+from brokers.messages.archive.storage import get_stored_messages, insert_messages
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.models import ArchivedMessage, ArchiveKey, GroupEvent, Place, Scan, ScanChunk
 from brokers.messages.replay.spec import Target

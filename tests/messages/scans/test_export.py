@@ -8,7 +8,7 @@ import sys
 import pytest
 from django.core.management import call_command
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.models import MaskingRule
 from dashboard.accounts.models import AuditEntry

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target

@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, archive, draft, store

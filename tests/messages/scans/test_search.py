@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scans.selection import Selection, select_messages

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages import archiving
+from brokers.messages.archive import archiving
 from brokers.messages.scans.variants import VariantFinder
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.scans import publish_failures, run_replay_job, scan_queue

@@ -19,10 +19,10 @@ from django.db import connection
 
 from brokers.jobs.models import JobAttachment
 from brokers.jobs.services import create_job
-from brokers.messages import safety_copies, spool
-from brokers.messages.archive import space, upkeep
+from brokers.messages.archive import safety_copies, space, upkeep
+from brokers.messages.files import spool
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peek_report import PeekedMessage
+from brokers.messages.peek.report import PeekedMessage
 from brokers.messages.replay.attachment import Attachment, load_attachment, save_attachment
 from brokers.messages.replay.spec import Edit, Spec, Target
 from brokers.messages.scans.archive import list_archives, update_archive_scan

@@ -13,8 +13,7 @@ from django.test.utils import CaptureQueriesContext
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages import archive_storage, archiving, safety_copies
-from brokers.messages.archive import compaction, conversion, segments, space, upkeep
+from brokers.messages.archive import archiving, compaction, conversion, safety_copies, segments, space, storage, upkeep
 from brokers.messages.archive.contents import erase_messages, load_contents, read_content
 from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
@@ -52,7 +51,7 @@ def test_older_releases_select_only_unencrypted_rows(shop):
     assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 2}
     for change in (
         lambda: safety_copies.move_to_open_archive(safety_copies.get_safety_copies()),
-        lambda: archive_storage.claim_messages_for_sending([row.pk for row in ROWS.all()], None),
+        lambda: storage.claim_messages_for_sending([row.pk for row in ROWS.all()], None),
         lambda: ROWS.update(place=Place.HERE),
         lambda: ROWS.last().save(),
     ):
@@ -206,8 +205,8 @@ def test_a_backlog_has_its_group_before_and_after_it_is_indexed(shop):
 @pytest.mark.skipif(connection.vendor != "sqlite", reason="PostgreSQL plans with statistics")
 def test_frequent_queries_do_not_read_the_whole_archive(shop):
     with CaptureQueriesContext(connection) as queries:
-        archive_storage.claim_messages_for_sending(archive_bodies(shop, [b"a"] * 200), None)
-        archive_storage.restore_unconfirmed_messages(shop, "/", "dead")
+        storage.claim_messages_for_sending(archive_bodies(shop, [b"a"] * 200), None)
+        storage.restore_unconfirmed_messages(shop, "/", "dead")
         archiving.get_archived_messages(shop, "/", "dead").first()
     for query in queries[-3:]:
         plan = connection.cursor().execute(f"EXPLAIN QUERY PLAN {query['sql']}").fetchone()[-1]
@@ -240,7 +239,7 @@ def test_storing_waits_for_the_disk_whatever_the_server_does(shop, configured, u
 
 def test_messages_return_from_a_job_that_1_1_ended(shop):
     job = start_replay(shop, Spec("/", "dead", from_archive=True), "")
-    archive_storage.claim_messages_for_sending(archive_bodies(shop, [b"a"]), job)
+    storage.claim_messages_for_sending(archive_bodies(shop, [b"a"]), job)
     upkeep.maintain_archive()
     assert ROWS.get().place == Place.LEAVING
     Job.objects.update(state=JobState.CANCELLED)
@@ -263,7 +262,7 @@ def test_a_damaged_segment_stops_neither_merging_nor_expiry_elsewhere(shop, capl
     ArchiveSegment.objects.update(sealed=bytes(40))
     archive_bodies(shop, [b"c"])
     for ttl_ms in (0, None, None):
-        archive_storage.insert_messages(shop, "/", "other", make_deliveries([b"d"]), "", ttl_ms=ttl_ms)
+        storage.insert_messages(shop, "/", "other", make_deliveries([b"d"]), "", ttl_ms=ttl_ms)
     upkeep.merge_small_segments()
     delete_expired_messages()
     assert ArchiveSegment.objects.get(key__queue="other").count == 2

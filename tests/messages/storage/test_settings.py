@@ -10,8 +10,7 @@ from django.apps import apps
 from django.db import connection
 
 from brokers.core import clock
-from brokers.messages import safety_copies
-from brokers.messages.archive import space
+from brokers.messages.archive import safety_copies, space
 from brokers.messages.models import Place
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.storage import delete_expired_messages

@@ -7,9 +7,9 @@ from contextlib import closing
 import pytest
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages import peeking
 from brokers.messages.archive import space
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.peek import peeking
 from brokers.messages.replay.spec import Target
 from tests.support.messages.archive import list_segment_bodies, read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 import pika
 
-from brokers.messages.safety_copies import get_safety_copies
+from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor
 from dashboard.accounts.rights import load_rights

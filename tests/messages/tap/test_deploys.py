@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.messages.safety_copies import get_safety_copies
+from brokers.messages.archive.safety_copies import get_safety_copies
 from tests.messages.tap.support import (
     drain,
     list_tap_bindings,

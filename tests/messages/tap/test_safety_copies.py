@@ -9,10 +9,10 @@ import cbor2
 import pytest
 from django.db import OperationalError
 
+from brokers.messages.archive.safety_copies import get_safety_copies, move_to_open_archive
 from brokers.messages.content.models import DecodingRule, MaskingRule
 from brokers.messages.errors import TapError
 from brokers.messages.replay.spec import Target
-from brokers.messages.safety_copies import get_safety_copies, move_to_open_archive
 from brokers.messages.tap import custody, source
 from dashboard.accounts.models import AuditEntry, Grant
 from dashboard.accounts.rights import Role

@@ -15,7 +15,7 @@ from brokers.core import clock
 from brokers.jobs import uploads
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments
-from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.models import ArchiveSegment, ReplayEdit, Scan, ScanChunk
 from brokers.messages.replay.attachment import Attachment, save_attachment
 from brokers.messages.replay.spec import Edit

@@ -10,7 +10,7 @@ from django.db.models import QuerySet
 from brokers.core import clock
 from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.archive.segments import read_segment
-from brokers.messages.archive_storage import insert_messages
+from brokers.messages.archive.storage import insert_messages
 from brokers.messages.identity import compute_digest
 from brokers.messages.models import ArchivedMessage, ArchiveSegment
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, field, replace
 
-from brokers.messages.peek_planning import (
+from brokers.messages.peek.planning import (
     CrashProtection,
     PeekMethod,
     PeekPlan,
@@ -14,7 +14,7 @@ from brokers.messages.peek_planning import (
     build_peek_plan,
     can_requeue_safely,
 )
-from brokers.messages.queue_counts import fetch_queue_counts
+from brokers.messages.queues.counts import fetch_queue_counts
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect

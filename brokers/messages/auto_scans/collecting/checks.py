@@ -14,15 +14,15 @@ from brokers.messages.auto_scans.safety import (
     ReasonCode,
     find_obstacle_in_policy_copy,
 )
+from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.errors import ArchiveFullError
-from brokers.messages.facts import QueueInfo
-from brokers.messages.limit_policy import plan_limit_policy
 from brokers.messages.models import ArchiveKey
-from brokers.messages.peek_planning import QueueProperties
-from brokers.messages.queue_lock import find_leftover_temporary_policy
+from brokers.messages.peek.planning import QueueProperties
+from brokers.messages.queues.facts import QueueInfo
+from brokers.messages.reading.queue_lock import find_leftover_temporary_policy
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
-from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings, is_named_like_dead_letter_queue
 from brokers.rabbitmq.policies.derived import is_delivery_limit_disabled

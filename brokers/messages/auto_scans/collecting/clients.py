@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 from brokers.core import clock
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
-from brokers.messages.facts import fetch_management_user_tags, get_api_as_management_user
+from brokers.messages.queues.facts import fetch_management_user_tags, get_api_as_management_user
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.errors import ResponseError, ServerSideError
 from brokers.rabbitmq.management.client import NO_SUCH_ADDRESS, Management

@@ -13,8 +13,8 @@ from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import other_readers, retention
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.facts import QueueInfo
-from brokers.messages.queue_limits import get_limits_that_drop_messages, get_limits_that_reject_messages
+from brokers.messages.queues.facts import QueueInfo
+from brokers.messages.queues.free_space import get_limits_that_drop_messages, get_limits_that_reject_messages
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.registry.models import Broker
 

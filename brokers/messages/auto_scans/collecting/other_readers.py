@@ -15,7 +15,7 @@ from brokers.messages.auto_scans.collecting.read_counters import CERTAIN_POLLS, 
 from brokers.messages.auto_scans.collecting.session import Session
 from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.auto_scans.safety import Obstacle, ReasonCode
-from brokers.messages.facts import QueueInfo
+from brokers.messages.queues.facts import QueueInfo
 
 REMEDY: Final = "Following stays stopped until an administrator confirms it again."
 CONSUMER: Final = "A consumer subscribed to the queue."

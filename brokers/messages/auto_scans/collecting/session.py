@@ -10,8 +10,8 @@ from typing import Final
 
 from brokers.core import clock
 from brokers.messages.auto_scans.collecting.clients import CONNECTION_NAME, BrokerClients
-from brokers.messages.facts import QueueInfo, fetch_reported_queue_info
-from brokers.messages.replay.departures import RedeliveryTracker, fetch_last_restart_ms
+from brokers.messages.queues.facts import QueueInfo, fetch_reported_queue_info
+from brokers.messages.replay.recovery.departures import RedeliveryTracker, fetch_last_restart_ms
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.connections import get_amqp_address

@@ -10,18 +10,19 @@ from django.db.models import F, Q
 
 from brokers.core import clock, leases
 from brokers.core.disk_full import is_disk_full
-from brokers.messages import facts, queue_lock
-from brokers.messages.archiver import Archiver
+from brokers.messages.archive.consume_loop import Archiver
 from brokers.messages.auto_scans import give_way, safety
 from brokers.messages.auto_scans.collecting import checks, monitor, other_readers
 from brokers.messages.auto_scans.collecting.session import QueueMemo, Session
 from brokers.messages.auto_scans.models import CollectedQueue
 from brokers.messages.auto_scans.safety import NO_OBSTACLE, ReasonCode
+from brokers.messages.delivery_limit.interrupted_reads import MAX_FAILED_READS
+from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.errors import ArchiveFullError
-from brokers.messages.interrupted_reads import MAX_FAILED_READS
-from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan
-from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker, load_recent_departures
-from brokers.messages.requeue_rules import get_requeue_rules
+from brokers.messages.peek.planning import CrashProtection, PeekMethod, PeekPlan
+from brokers.messages.queues import facts
+from brokers.messages.reading import queue_lock
+from brokers.messages.replay.recovery.departures import RedeliveryCheckResult, RedeliveryTracker, load_recent_departures
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import (
     BrokerError,

@@ -8,9 +8,9 @@ from functools import partial
 
 from brokers.core import clock
 from brokers.jobs.models import Job
-from brokers.messages import queue_lock
 from brokers.messages.auto_scans.give_way import suspend_auto_scans
-from brokers.messages.replay.disk_write import has_rested
+from brokers.messages.reading import queue_lock
+from brokers.messages.replay.sources.disk_write import has_rested
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.replay.watch.collecting import follow_collecting, request_unread_messages
 from brokers.messages.replay.watch.failures import FailureCounter, read_failure_queue

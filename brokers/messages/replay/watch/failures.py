@@ -6,8 +6,8 @@ import logging
 from dataclasses import dataclass, field, replace
 
 from brokers.core import clock
-from brokers.messages import peeking
-from brokers.messages.read_decision import PeekRefusedError, ReadDecision, decide_read
+from brokers.messages.peek import peeking
+from brokers.messages.reading.read_decision import PeekRefusedError, ReadDecision, decide_read
 from brokers.messages.replay.watch.repeat_failures import (
     SentMessages,
     record_failures,
@@ -15,7 +15,7 @@ from brokers.messages.replay.watch.repeat_failures import (
     update_failure_counts,
 )
 from brokers.messages.replay.watch.state import FailureQueue
-from brokers.messages.scan_reach import predict_scan_reach
+from brokers.messages.scans.reach import predict_scan_reach
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker

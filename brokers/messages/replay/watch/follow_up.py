@@ -12,8 +12,8 @@ from brokers.core import clock
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.periodic.parts import run_part
 from brokers.jobs.services import BusyError
-from brokers.messages.replay import disk_write
-from brokers.messages.replay.crash_loss import detect_possible_loss
+from brokers.messages.replay.recovery.crash_loss import detect_possible_loss
+from brokers.messages.replay.sources import disk_write
 from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.check import check_failure_queues, check_targets, may_set_policy

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.auto_scans.give_way import suspend_auto_scans
-from brokers.messages.replay.batch import ReplayMessage
-from brokers.messages.replay.crash_loss import can_lose_dead_letters
-from brokers.messages.replay.routes import Route
+from brokers.messages.replay.recovery.crash_loss import can_lose_dead_letters
+from brokers.messages.replay.routing.routes import Route
+from brokers.messages.replay.sending.batch import ReplayMessage
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import report_stall
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages

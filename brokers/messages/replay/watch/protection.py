@@ -6,9 +6,9 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
 
+from brokers.messages.queues.unacked import STATS_LAG_S
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from brokers.messages.replay.watch.state import QueueSample
-from brokers.messages.unacked import STATS_LAG_S
 
 # This many messages may be sent before any is known to be processed. Each success then allows `_GROWTH` more.
 TRIAL: Final = 500

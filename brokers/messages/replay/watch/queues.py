@@ -7,11 +7,11 @@ import math
 from django.db.models import Q
 
 from brokers.core import clock
-from brokers.messages import facts
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
-from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes
-from brokers.messages.replay.ledger import MessageOutcome, Repeat, iter_logged_messages
+from brokers.messages.queues import facts
+from brokers.messages.replay.recovery.ledger import MessageOutcome, Repeat, iter_logged_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.sources.disk_write import DiskWriteWait, delays_writes
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError

@@ -11,11 +11,11 @@ from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.identity import hash_message
 from brokers.messages.models import RepeatFailure
-from brokers.messages.replay import ledger
-from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAY_KEY, read_publish_id
+from brokers.messages.replay.preparing.outgoing import REPLAY_KEY, read_publish_id
+from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
+from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
 from brokers.messages.replay.watch.queues import REMOVED
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch
 from brokers.messages.undo.copies import KEPT_MS

@@ -6,8 +6,8 @@ from django.db import transaction
 
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.models import Scan
-from brokers.messages.replay.dead_lettered_again import describe_test_batch
 from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.watch.dead_lettered_again import describe_test_batch
 from brokers.messages.replay.watch.failures import FailureCounter
 from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.replay.watch.repeat_failures import SentMessages

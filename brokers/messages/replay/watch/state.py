@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from brokers.core.clock import DAY_MS
-from brokers.messages.unacked import STATS_LAG_S
+from brokers.messages.queues.unacked import STATS_LAG_S
 
 STATS_LAG_MS: Final = int(STATS_LAG_S * 1000)
 # How long to watch for late failures after the consumers have taken the last message.

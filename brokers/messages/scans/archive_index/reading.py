@@ -14,7 +14,7 @@ from brokers.core.large_tables import Unindexed
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.errors import ArchiveUnreadableError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place, Scan

@@ -9,9 +9,9 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.findings.faults import POLICY_COPY, STRANDED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
+from brokers.messages.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
+from brokers.messages.delivery_limit.safety_net import UNREADABLE
 from brokers.messages.models import CopyProblem, PolicyCopy, QueueHold
-from brokers.messages.safety_net import UNREADABLE
 from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.rabbitmq.policies.copies import build_limit_policy_name
 

@@ -10,10 +10,10 @@ from brokers.core.units.plurals import format_message_count
 from brokers.findings.faults import COLLECTING_AMQP10, DAMAGED
 from brokers.findings.finding import Finding
 from brokers.findings.models import Source
-from brokers.messages import amqp10_use
 from brokers.messages.archive.damage import get_damaged_segments
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import CollectedQueue
+from brokers.messages.queues import amqp10_use
 from brokers.problems.detection.detector import Context, Detector, Result, Schedule
 
 

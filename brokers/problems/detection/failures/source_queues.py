@@ -6,8 +6,8 @@ import logging
 from collections import Counter
 
 from brokers.messages.models import ScanGroup
-from brokers.messages.replay.route_lookup import count_by_source_queue
-from brokers.messages.replay.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
+from brokers.messages.replay.routing.route_lookup import count_by_source_queue
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError

@@ -6,9 +6,9 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from brokers.messages.replay import doubt_log, ledger
-from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
-from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
+from brokers.messages.replay.recovery import doubt_log, ledger
+from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult
+from brokers.messages.replay.recovery.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.replay.spec import Target
 from dashboard.messages.queries.replays.visible_replays import Replay
 

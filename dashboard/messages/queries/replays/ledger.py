@@ -14,7 +14,7 @@ from django.db.models import QuerySet
 
 from brokers.messages.content.reading import MASK, ContentReader
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
 from dashboard.messages.queries.replays.visible_replays import Replay

@@ -14,9 +14,9 @@ from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_queue_url, get_failure_group_url
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
-from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
 from brokers.messages.replay.result_warnings import RETRIES_UNKNOWN
 from brokers.messages.replay.watch.state import load_watch

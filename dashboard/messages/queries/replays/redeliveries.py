@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers.messages.peek_descriptions import describe_redelivery_cost
-from brokers.messages.queue_counts import fetch_live_counts
-from brokers.messages.read_decision import decide_read
+from brokers.messages.peek.descriptions import describe_redelivery_cost
+from brokers.messages.queues.counts import fetch_live_counts
+from brokers.messages.reading.read_decision import decide_read
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 

@@ -1,9 +1,9 @@
 """Headers that are inherited, stale or forged, checked against a topology."""
 
 from brokers.messages.groups import compute_group
-from brokers.messages.replay.destinations import CONFLICT
-from brokers.messages.replay.outgoing import MessagePreparer
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.preparing.outgoing import MessagePreparer
+from brokers.messages.replay.routing.destinations import CONFLICT
+from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue

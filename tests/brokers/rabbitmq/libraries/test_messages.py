@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.messages.failure_time import read_failure_time
+from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.groups import compute_group, version_2, version_3
-from brokers.messages.replay.outgoing import REPLAYS, MessagePreparer, Outgoing
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.preparing.outgoing import REPLAYS, MessagePreparer, Outgoing
+from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import Edit, Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Decimal, Field

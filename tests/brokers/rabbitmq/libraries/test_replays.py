@@ -7,8 +7,8 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.messages.content.models import FailureMapping
-from brokers.messages.replay.dry_run import dry_run_replay
-from brokers.messages.replay.dry_run_report import Duplicates
+from brokers.messages.replay.preview.dry_run import dry_run_replay
+from brokers.messages.replay.preview.dry_run_report import Duplicates
 from brokers.messages.replay.spec import Spec, Target
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

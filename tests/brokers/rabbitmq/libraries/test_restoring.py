@@ -7,9 +7,9 @@ import json
 from typing import Any
 
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
-from brokers.messages.replay.selection_filter import ReplayFilter
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.preparing.outgoing import MessagePreparer, Outgoing
+from brokers.messages.replay.preparing.selection_filter import ReplayFilter
+from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers

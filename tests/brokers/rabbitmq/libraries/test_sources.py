@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brokers.messages.replay.claims import Claims
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.routing.claims import Claims
+from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.rabbitmq.dead_letters.deaths import Origin
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue
 from tests.support.cases import all_cases

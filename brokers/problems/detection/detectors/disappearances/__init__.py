@@ -11,7 +11,7 @@ import numpy as np
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.loss_evidence import ClusterHistory
-from brokers.messages.interrupted_reads import count_rescued_messages
+from brokers.messages.delivery_limit.interrupted_reads import count_rescued_messages
 from brokers.metrics.lag.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
 from brokers.metrics.lag.exits.frames import load_frames
 from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings

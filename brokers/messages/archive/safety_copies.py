@@ -1,0 +1,88 @@
+"""Keeps a copy of each message that Warren removes from a queue without proof that it was handled.
+
+Safety copies are in the archive, but apart from its open failures. Only a user deletes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from django.db import transaction
+from django.db.models import QuerySet
+
+from brokers.core import clock
+from brokers.core.units.plurals import format_message_count
+from brokers.jobs.models import Job
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.durable_commits import durable_commits
+from brokers.messages.archive.notes import ArchiveNote, Doubt
+from brokers.messages.archive.signals import archive_changed
+from brokers.messages.archive.storage import insert_messages
+from brokers.messages.models import ArchivedMessage, Place
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.registry.models import Broker
+
+# Notes for users.
+REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren had already handled an identical one."
+FOUND_AT_TARGET: Final = "Warren found this message at its target after a crash, but never received a confirm."
+MISSED_SOURCE_QUEUE: Final = "The original exchange no longer routes to the queue in which this message failed."
+UNCONFIRMED_HOP: Final = "This message was sent to a delay queue. RabbitMQ drops it if its source queue is then full."
+UNCERTAIN_SOURCE: Final = "This message doesn't name its source queue. It may have failed in a queue that was deleted."
+ONLY_TAPPED: Final = (
+    "Kept by a live tap, and possibly a duplicate. To deliver it from the archive, use Put back, or replay it with "
+    "this queue as the target."
+)
+
+_BATCH: Final = 500
+
+
+def get_safety_copies() -> QuerySet[ArchivedMessage]:
+    return ArchivedMessage.objects.filter(place=Place.COPY)
+
+
+def get_queue_copies(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
+    """Return a queue's safety copies, oldest first."""
+    return get_safety_copies().filter(broker=broker, vhost=vhost, queue=queue).order_by("pk")
+
+
+def store_safety_copies(
+    broker: Broker, vhost: str, queue: str, copies: Sequence[tuple[Delivery, str]], by_whom: str, job: Job | None = None
+) -> None:
+    """Store (message, note) pairs. The originals may be acked once the transaction has committed."""
+    for start in range(0, len(copies), _BATCH):
+        messages, notes = zip(*copies[start : start + _BATCH], strict=True)
+        with durable_commits(), transaction.atomic():
+            reasons = [ArchiveNote(note) for note in notes]
+            ids = insert_messages(broker, vhost, queue, messages, by_whom, reasons, place=Place.COPY)
+            ArchivedMessage.objects.filter(pk__in=ids).update(job=job, acknowledged=True)
+
+
+def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
+    """Turn safety copies into ordinary archived messages, and return how many."""
+    count = 0
+    for batch in _iter_batches(copies):
+        with transaction.atomic():
+            queues = list(batch.values("broker_id", "vhost", "queue").distinct())
+            count += batch.update(place=Place.HERE, doubt=Doubt.NONE, left_ms=clock.now_ms())
+            for queue in queues:
+                archive_changed.send(ArchivedMessage, **queue)
+    return count
+
+
+def delete_safety_copies(copies: QuerySet[ArchivedMessage]) -> int:
+    """Delete safety copies, and return how many. No row stays, because it would count as a deleted failure."""
+    return erase_messages(copies, None, only_from=[Place.COPY])
+
+
+def describe_new_copies(count: int) -> str:
+    """Return what archiving reports about redelivered messages, or an empty string if there were none."""
+    if not count:
+        return ""
+    return f"Set aside {format_message_count(count)} that Warren seems to have handled before. See the Archive page."
+
+
+def _iter_batches(copies: QuerySet[ArchivedMessage]) -> Iterator[QuerySet[ArchivedMessage]]:
+    ids = list(copies.values_list("pk", flat=True))
+    for start in range(0, len(ids), _BATCH):
+        yield get_safety_copies().filter(pk__in=ids[start : start + _BATCH])

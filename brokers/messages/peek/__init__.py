@@ -1,0 +1,1 @@
+"""Peeks at a queue or a stream, and leaves its messages in place."""

@@ -1,0 +1,1 @@
+"""Publishes messages that a user wrote or uploaded."""

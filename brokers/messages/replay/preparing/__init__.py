@@ -1,0 +1,1 @@
+"""Selects the messages that a replay sends, and builds their properties and headers."""

@@ -1,0 +1,1 @@
+"""Predicts what a replay would do, and warns about its risks."""

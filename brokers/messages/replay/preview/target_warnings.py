@@ -1,0 +1,107 @@
+"""Warns if a replay's target queues would overflow, or would lose a message that fails again."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+
+from brokers.messages.queues.counts import fetch_queue_counts
+from brokers.messages.queues.facts import get_api_as_management_user
+from brokers.messages.queues.free_space import (
+    describe_overflow,
+    get_limits_that_drop_messages,
+    get_limits_that_reject_messages,
+)
+from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.replay.routing.paths import MessagePaths
+from brokers.messages.replay.spec import Spec
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
+from brokers.rabbitmq.management.structs import Queue
+from brokers.registry.connections import get_amqp_address
+from brokers.registry.models import Broker
+from brokers.topology.reading import Topology, fetch_topology
+
+# The maximum number of queues whose length limit is checked.
+ASKED_AT_MOST = 20
+
+
+def add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
+    """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
+    # Assume that the unexamined messages take the same routes.
+    scale = report.total / report.examined if report.examined else 1
+    for most in (spec.first, len(spec.select.digests)):
+        if most and report.chosen:
+            scale = min(scale, most / report.chosen)
+    reached = [
+        (topology.queues[name], round(way.count * max(1, scale)))
+        for way in report.go
+        for name in way.queues
+        if name in topology.queues
+    ]
+    return replace(report, full=describe_overflows(broker, vhost, reached, report.size))
+
+
+def predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker, vhost: str) -> tuple[str, ...]:
+    """Return a warning if `total` messages would overflow the target queue.
+
+    A dry run uses this check when it can't read the messages and knows only their number. Raises BrokerError.
+    """
+    queue = fetch_topology(broker, vhost).queues.get(spec.target.queue) if spec.target.kind == "queue" else None
+    return () if queue is None else describe_overflows(broker, vhost, [(queue, min(total, spec.first or total))], 0)
+
+
+def describe_rejection_risk(name: str, topology: Topology) -> str:
+    """Return a warning if a queue would lose a rejected message whose routing key is the queue's name."""
+    return describe_dead_end(MessagePaths(topology), name, name.encode(), name)
+
+
+def describe_dead_end(paths: MessagePaths, queue: str, routing_key: bytes, masked_key: str) -> str:
+    dead_end = paths.find_dead_end(queue, routing_key)
+    if dead_end is None:
+        return ""
+    name, (exchange, last_key) = dead_end
+    key = masked_key if last_key == routing_key else last_key.decode(errors="replace")
+    where = f"exchange {exchange.decode()}" if exchange else "the default exchange"
+    remedy = "Bind a queue to the exchange with this key first." if exchange else f"Declare a queue named {key} first."
+    return f"{name} dead-letters to {where}, which has no binding for the routing key {key or '(empty)'}. {remedy}"
+
+
+def describe_overflows(
+    broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float
+) -> tuple[str, ...]:
+    """Return a warning for each queue that would drop messages to make room for replayed ones.
+
+    `reached` holds (queue, number of replayed messages) pairs, and `size` is the average message size in bytes. Raises
+    BrokerError.
+    """
+    more: Counter[str] = Counter()
+    for queue, count in reached:
+        if queue.type != "stream" and (queue.declared_arguments or queue.policy or queue.operator_policy):
+            more[queue.name] += count
+    management, details = get_api_as_management_user(broker), []
+    for name, count in more.most_common(ASKED_AT_MOST):
+        try:
+            record = management.fetch_queue(vhost, name)
+        except (ForbiddenError, NotFoundError):
+            continue
+        if get_limits_that_reject_messages(record):
+            # It drops nothing, and `forecast_unsendable_messages` covers the copies that it would dead-letter.
+            continue
+        limits = get_limits_that_drop_messages(record)
+        if not limits:
+            continue
+        # The statistics are seconds old, and a new queue has none yet.
+        with connect(get_amqp_address(broker, vhost), "Warren: dry run") as connection:
+            ready, _ = fetch_queue_counts(connection, name)
+        counted = record.messages or 0
+        length = counted if ready is None else ready + (record.messages_unacknowledged or 0)
+        mean_size = (record.message_bytes or 0) / counted if counted else size
+        current = {"max-length": length, "max-length-bytes": round(length * mean_size)}
+        detail = describe_overflow(
+            name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)}
+        )
+        details += [detail] if detail else []
+    return tuple(details)

@@ -1,0 +1,136 @@
+"""Determines which queues a replayed message is routed to, and what a nack means for that message.
+
+A nack doesn't always mean that the message wasn't delivered. RabbitMQ sends one if any target queue rejects the message
+or fails, but the other target queues keep their copies. A queue with `reject-publish-dlx` also dead-letters the
+rejected copy, and a queue may have stored the message before it failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from brokers.messages.peek.planning import STOPPED_STATES
+from brokers.messages.queues.free_space import (
+    get_limits_that_reject_messages,
+    has_dead_letter_exchange,
+    uses_reject_publish_dlx,
+)
+from brokers.messages.replay.preparing.outgoing import Outgoing
+from brokers.rabbitmq.amqp.fields import CodecError, Table
+from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
+from brokers.topology.reading import Topology
+
+_CACHED_AT_MOST = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class TargetQueue:
+    """A queue that a replay publishes to.
+
+    `limits` holds the length limits at which the queue rejects new messages. `dead_letters` is true if the queue
+    dead-letters those rejected messages.
+    """
+
+    name: str
+    is_stopped: bool = False
+    limits: Mapping[str, int] = field(default_factory=dict, compare=False)
+    dead_letters: bool = False
+    has_dead_letter_exchange: bool = False
+
+
+@dataclass(frozen=True, eq=False)
+class Route:
+    """The queues that a message is routed to.
+
+    `queues` is empty if the message is unroutable or its routing is unknown. There is one cached instance per set of
+    queues, so instances are compared by identity.
+    """
+
+    queues: tuple[TargetQueue, ...] = ()
+
+    @property
+    def is_nack_proof_of_non_delivery(self) -> bool:
+        """Whether a nack proves that no queue has the message."""
+        return len(self.queues) == 1 and bool(self.queues[0].limits) and not self.queues[0].dead_letters
+
+    @cached_property
+    def queues_needing_capacity_check(self) -> tuple[TargetQueue, ...]:
+        """The queues that must be checked for free space before a message is published.
+
+        If one of these queues were full, RabbitMQ would nack the message even though a copy might have reached another
+        queue.
+        """
+        return () if self.is_nack_proof_of_non_delivery else tuple(queue for queue in self.queues if queue.limits)
+
+
+class Routes:
+    """Works out which of a vhost's queues each message is routed to, and caches the results."""
+
+    def __init__(self, topology: Topology) -> None:
+        self.topology = topology
+        policies = tuple(policy for policy in topology.policies.values() if not is_temporary_policy(policy.name))
+        self._policies = VhostPolicies(policies, topology.operator_policies, topology.version)
+        self._reads_headers = any(topology.router.get_exchange_type(name) == "headers" for name in topology.exchanges)
+        self._by_key: dict[tuple[bytes, bytes], Route] = {}
+        self._by_names: dict[tuple[str, ...], Route] = {}
+        self._queues: dict[str, TargetQueue] = {}
+
+    def get_route(self, outgoing: Outgoing) -> Route:
+        if outgoing.destination.uses_replay_exchange:
+            # The exchange can be newer than the topology.
+            queue = outgoing.destination.queue
+            return self.get_route_to_queues([queue] if queue in self.topology.queues else [])
+        if self._reads_headers and outgoing.exchange:
+            try:
+                return self._compute_route(outgoing, decode_headers(outgoing.properties) or ())
+            except CodecError:
+                return self.get_route_to_queues(())
+        place = outgoing.exchange, outgoing.routing_key
+        if place not in self._by_key:
+            if len(self._by_key) >= _CACHED_AT_MOST:
+                self._by_key.clear()
+            self._by_key[place] = self._compute_route(outgoing, ())
+        return self._by_key[place]
+
+    def get_route_to_queues(self, names: Iterable[str]) -> Route:
+        key = tuple(sorted(names))
+        if key not in self._by_names:
+            self._by_names[key] = Route(tuple(self._get_target_queue(name) for name in key))
+        return self._by_names[key]
+
+    def _compute_route(self, outgoing: Outgoing, headers: Table) -> Route:
+        exchange, key = outgoing.exchange.decode(errors="replace"), outgoing.routing_key.decode(errors="replace")
+        router = self.topology.router
+        return self.get_route_to_queues(
+            router.find_destination_queues(exchange, key, headers) if exchange in router else ()
+        )
+
+    def _get_target_queue(self, name: str) -> TargetQueue:
+        if name not in self._queues:
+            queue = self._policies.apply_to_queue(self.topology.queues[name])
+            self._queues[name] = TargetQueue(
+                name,
+                is_stopped=queue.state in STOPPED_STATES,
+                limits=get_limits_that_reject_messages(queue),
+                dead_letters=uses_reject_publish_dlx(queue),
+                has_dead_letter_exchange=has_dead_letter_exchange(queue),
+            )
+        return self._queues[name]
+
+
+def describe_unavailable_queue(queue: TargetQueue) -> str:
+    """Return the explanation shown to users when messages are held back because a target queue is down."""
+    return f"Queue {queue.name} is down or still starting."
+
+
+def describe_full_queue(queue: TargetQueue) -> str:
+    """Return the explanation shown to users when messages are held back because a target queue is full."""
+    limits = ", ".join(f"{name} {most:,}" for name, most in queue.limits.items())
+    copy = "dead-letter a copy" if queue.dead_letters else "still deliver it to the other queues"
+    return (
+        f"Queue {queue.name} is at its limit ({limits}). RabbitMQ would reject each message over the limit and "
+        f"{copy}, so the replay holds these messages back. Raise the limit or drain the queue first."
+    )

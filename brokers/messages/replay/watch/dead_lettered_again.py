@@ -1,0 +1,87 @@
+"""Detects replayed messages that failed again and are back in the queue they were replayed from."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+from django.db import transaction
+
+from brokers.jobs.models import Job, JobState
+from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.routing.claims import read_claims
+from brokers.messages.replay.spec import REPLAY
+from brokers.rabbitmq.dead_letters.deaths import SENT_BY, SENT_TO
+from brokers.rabbitmq.libraries import read_message
+from brokers.rabbitmq.libraries.base import Message
+from brokers.rabbitmq.libraries.failures import is_rejection, read_sent_header
+
+
+def describe_test_batch(counts: Mapping[str, int]) -> str:
+    """Return a prompt that reports how a replay's test batch went and asks the user to confirm the rest."""
+    sent, died = counts["sent"], counts.get("came_back")
+    opening = "Sent the first message" if sent == 1 else f"Sent the first {sent} messages"
+    if not died:
+        return f"{opening}. Confirm to replay the rest."
+    back = "The message failed again" if sent == 1 else f"So far, {died} of them failed again"
+    return f"{opening}. {back}. Confirm to replay the rest."
+
+
+def describe_replay_result(counts: Mapping[str, int]) -> str:
+    """Return one sentence that lists a finished replay's message counts by outcome."""
+    done = next((name for name in ("deleted", "put_back") if name in counts), "sent")
+    words = {
+        "unroutable": "not delivered",
+        "held": "held back",
+        "damaged": "skipped as damaged",
+        "in_doubt": "in doubt",
+        "to_inbox": "archived",
+        "sent_before": "handled earlier",
+    }
+    others = [f"{counts[name]:,} {word}" for name, word in words.items() if counts.get(name)]
+    if counts.get("to_inbox") and not counts.get(done):
+        return f"{', '.join(others)}."
+    first = f"{counts.get(done, 0):,} {done.replace('_', ' ')}"
+    return f"{', '.join([first, *others])}."
+
+
+def read_replay_id(properties: bytes, reached: Collection[str] | None = None) -> str:
+    """Return the identifier of the last replay that sent a message, or an empty string.
+
+    A message that was rejected only in queues that the replay didn't reach has inherited the header. Without
+    `reached`, those queues are judged from the headers. If it is empty, the replay may have reached any queue.
+    """
+    token = read_sent_header(properties, SENT_BY).decode(errors="replace")
+    return "" if not token or _has_inherited_id(read_message(properties), reached) else token
+
+
+def _has_inherited_id(message: Message, reached: Collection[str] | None) -> bool:
+    queues = {message.get_text(SENT_TO)} - {""} if reached is None else reached
+    if not queues or message.get_text(b"x-first-death-queue") in queues:
+        return False
+    claims = read_claims(message)
+    rejections = [death for death in claims.deaths if is_rejection(death.queue, death.reason)]
+    # The original exchange can deliver copies to further queues.
+    addresses = {claims.first_address, *(death.route for death in claims.history)} if reached is None else set()
+    return bool(rejections) and not any(death.queue in queues or death.route in addresses for death in rejections)
+
+
+def record_repeated_failure_counts(tokens: Counter[str], broker_id: int, vhost: str, queue: str) -> None:
+    """Save how many of each replay's messages failed again.
+
+    `tokens` maps each replay's ID to the number of its messages that are back in the queue.
+    """
+    source = build_queue_lock_key(broker_id, vhost, queue)
+    for token, number in tokens.items():
+        if not token:
+            continue
+        with transaction.atomic():
+            jobs = Job.objects.select_for_update().filter(kind=REPLAY, source=source, params__token=token)
+            # A running replay counts them itself.
+            job = jobs.exclude(state=JobState.RUNNING).first()
+            if job is None or job.counts.get("came_back", 0) >= number:
+                continue
+            job.counts["came_back"] = number
+            if job.state == JobState.WAITING:
+                job.detail = describe_test_batch(job.counts)
+            job.save(update_fields=["counts", "detail"])
