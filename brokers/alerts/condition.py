@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from brokers.alerts.models import OnMissing, Rule
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 

@@ -42,8 +42,8 @@ from brokers.core.severity import ALERT_SEVERITIES, Severity
 from brokers.core.units.numbers import format_number
 from brokers.core.units.patterns import unescape_glob
 from brokers.core.units.quantities import find_decimal_warning, parse_decimal_quantity
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.definition import MetricAggregation
-from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.usual_range.read import has_usual_range

@@ -59,7 +59,7 @@ class Rule(SelectsNames):
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
     # Limits a queue rule to dead-letter queues.
     dead_letters = models.BooleanField(default=False)
-    # One of these three is set; `states` are names of brokers.metrics.lag.state.ConsumerState.
+    # One of these three is set; `states` are names of brokers.metrics.consumer_states.state.ConsumerState.
     above = models.FloatField(null=True, blank=True)
     below = models.FloatField(null=True, blank=True)
     states = models.JSONField(default=list, blank=True)

@@ -12,9 +12,9 @@ import numpy as np
 
 from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.jobs.periodic.parts import run_part
-from brokers.metrics.lag.exits import frames as polls
-from brokers.metrics.lag.exits.routes import get_exit_settings
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits import frames as polls
+from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot

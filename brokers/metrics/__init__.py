@@ -1,1 +1,1 @@
-"""The metric registry, stored history (`series`), consumer `lag` and the `usual_range`."""
+"""Measures: the metric registry, the values that are computed after each poll, and their history (`series`)."""

@@ -8,11 +8,11 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.definition import Form, MetricDefinition
 from brokers.metrics.derive import compute_latest_slope
 from brokers.metrics.derived_metrics import NOW_SPAN_S
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.statistics_interval import BEAT_MS
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from functools import partial
 
 from brokers.core.units.durations import parse_duration_seconds
-from brokers.metrics.lag.pace_store import save_overrides
-from brokers.metrics.lag.work_hints import WorkOverride
+from brokers.metrics.consumer_states.pace_store import save_overrides
+from brokers.metrics.consumer_states.work_hints import WorkOverride
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker, BrokerObject

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from brokers.alerts.condition import Condition
 from brokers.alerts.state_machine import ActiveAlerts, Stage, advance_alert_states, create_empty_state
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from tests.brokers.metrics.states.playing import simulate_states
 from tests.support.simulated.statistics import TrafficPhase
 

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.metrics.lag.exits.nacks import add_nack_rates, estimate_nack_rates, list_rejecting_queues
+from brokers.metrics.exits.nacks import add_nack_rates, estimate_nack_rates, list_rejecting_queues
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -68,7 +68,7 @@ def test_unreadable_vhost_does_not_hide_the_nacks_of_another(monkeypatch) -> Non
         Kind.BROKER: build_table([("", "", b"{}")], received_confirm_rate=[10], confirm_rate=[0]),
     }
     latest = LatestSnapshot(1, 1, 0, 5_000, True, tables, np.empty(0, np.int64), ())
-    monkeypatch.setattr("brokers.metrics.lag.exits.nacks.get_latest_snapshot", lambda _: latest)
+    monkeypatch.setattr("brokers.metrics.exits.nacks.get_latest_snapshot", lambda _: latest)
     index = ObjectIndex(1, by_slot={kind: dict(enumerate(table.objects)) for kind, table in tables.items()})
     polled = add_nack_rates(index, Snapshot(5_000, {kind: Table(table.slots, {}) for kind, table in tables.items()}))
     assert polled.table(Kind.BROKER).value(0, "nack_rate") == 10

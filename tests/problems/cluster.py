@@ -5,7 +5,7 @@ from __future__ import annotations
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.message import Message, deserialize_notification
 from brokers.alerts.models import Notification
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.tracking import record_new_and_resolved_problems
 from brokers.problems.notifications.compose import create_due_notifications

@@ -14,7 +14,7 @@ from brokers.findings.health.filling import estimate_seconds_until_full
 from brokers.findings.health.problem import Code
 from brokers.findings.health.queue_capacity import LengthLimit
 from brokers.messages.models import QueueHold
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.teams.models import Membership, Team

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.metrics.lag.exits.frames import measure_broker_count
+from brokers.metrics.exits.frames import measure_broker_count
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detectors.limits.refusals import add_totals, find_ceiling

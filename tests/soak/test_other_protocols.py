@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from brokers.findings.current import get_current_findings
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

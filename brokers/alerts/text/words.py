@@ -9,7 +9,7 @@ from brokers.alerts.selection import RULE_SLOT
 from brokers.core.text import formats
 from brokers.core.units.numbers import format_number
 from brokers.core.units.patterns import unescape_glob
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 

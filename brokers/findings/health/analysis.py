@@ -26,8 +26,8 @@ from brokers.findings.health.summary import (
     summarize_snapshot,
 )
 from brokers.jobs.periodic.parts import PartRun
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 import numpy as np
 
 from brokers.findings.health.outcomes import ExitHistory
-from brokers.metrics.lag.exits.counts import SPAN_S, count_exits
-from brokers.metrics.lag.exits.failure_state import is_significant
-from brokers.metrics.lag.exits.ledger import compute_increase, pick
-from brokers.metrics.lag.exits.readings import select_series
+from brokers.metrics.exits.counts import SPAN_S, count_exits
+from brokers.metrics.exits.failure_state import is_significant
+from brokers.metrics.exits.ledger import compute_increase, pick
+from brokers.metrics.exits.readings import select_series
 
 # Fewer new messages than this are a trickle, however quiet their source is.
 _MIN_GROWTH = 10

@@ -9,9 +9,9 @@ import numpy as np
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.loss_evidence import is_known_route
 from brokers.findings.health.outcomes import Outcomes, compute_outcomes, load_exit_history
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.exits.readings import RATIO, STATE, select_series
-from brokers.metrics.lag.exits.routes import ExitSettings
+from brokers.metrics.exits.failure_state import FailureState
+from brokers.metrics.exits.readings import RATIO, STATE, select_series
+from brokers.metrics.exits.routes import ExitSettings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.routes import Reason

@@ -18,9 +18,9 @@ from functools import cached_property
 
 import numpy as np
 
-from brokers.metrics.lag.exits.ledger import Ledger
-from brokers.metrics.lag.exits.routes import ExitSettings
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.ledger import Ledger
+from brokers.metrics.exits.routes import ExitSettings
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind

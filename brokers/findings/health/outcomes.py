@@ -9,11 +9,11 @@ from dataclasses import dataclass, fields
 import numpy as np
 
 from brokers.core.by_broker import BrokerCache
-from brokers.metrics.lag.exits.counts import ExitCounts, count_exits
-from brokers.metrics.lag.exits.failure_state import find_loop_start
-from brokers.metrics.lag.exits.ledger import MIN_READINGS, Ledger, build_ledger, find_publishers
-from brokers.metrics.lag.exits.readings import Reading, load_readings
-from brokers.metrics.lag.exits.routes import ExitRoutes, get_exit_routes
+from brokers.metrics.exits.counts import ExitCounts, count_exits
+from brokers.metrics.exits.failure_state import find_loop_start
+from brokers.metrics.exits.ledger import MIN_READINGS, Ledger, build_ledger, find_publishers
+from brokers.metrics.exits.readings import Reading, load_readings
+from brokers.metrics.exits.routes import ExitRoutes, get_exit_routes
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 

@@ -6,7 +6,7 @@ import numpy as np
 
 from brokers.findings.health.queues import find_stuck_consumers_per_queue
 from brokers.messages.models import QueueHold
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 

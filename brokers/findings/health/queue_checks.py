@@ -17,8 +17,8 @@ from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup, build_queue_group, group_rows_by_vhost
 from brokers.findings.health.steps import Step
 from brokers.jobs.periodic.parts import PartRun
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.temporary_queues import is_known_as_temporary

@@ -11,10 +11,10 @@ from numpy.typing import NDArray
 from brokers.findings.health.details import decode_object_detail, get_queue_traits
 from brokers.findings.health.failures import QueueFailure
 from brokers.findings.health.queue_capacity import LengthLimit, find_reached_length_limit
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import flag_streams, get_metric_column
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind

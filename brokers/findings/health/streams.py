@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.findings.health.details import get_queue_traits
-from brokers.metrics.lag.streams.positions import StreamPositions
+from brokers.metrics.consumer_states.streams.positions import StreamPositions
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState

@@ -20,10 +20,10 @@ from brokers.messages.auto_scans.collected import get_collected_queues, load_col
 from brokers.messages.content.failure_time import read_failure_time
 from brokers.messages.errors import ArchiveUnreadableError, MessageGoneError
 from brokers.messages.models import ArchivedMessage, Place
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
 from brokers.metrics.derive import compute_latest_slope
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.collected import (
     ARCHIVED_BEFORE,

@@ -1,0 +1,1 @@
+"""Measures consumer lag: the age of a queue's oldest message."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
 from brokers.metrics.lag.flow_state import CounterState
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats, QueueCounters
 
 # A counter that was not read is extrapolated at its last rate for this long, or for 1.5 times its reading interval if
 # that is longer. After that it is unknown.

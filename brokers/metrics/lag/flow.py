@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.metrics.counters.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
+from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.lag import surplus
 from brokers.metrics.lag.counter_readings import (
     Counted,
@@ -23,8 +25,6 @@ from brokers.metrics.lag.counter_readings import (
     update_or_extrapolate_counter,
 )
 from brokers.metrics.lag.flow_state import FlowState
-from brokers.metrics.lag.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
-from brokers.metrics.lag.uncounted import MissedTraffic
 from brokers.metrics.series.current import build_reorder_function
 
 # IDs are assigned in order and never reused, so a queue whose ID is further behind than this is not new.

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats, QueueCounters
 from brokers.metrics.lag.flow_state import FlowState
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats, QueueCounters
 
 # A queue that loses this fraction of its messages between two readings is considered purged.
 PURGED = 0.5

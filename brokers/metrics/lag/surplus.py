@@ -11,10 +11,10 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.metrics.counters.statistics_interval import Floats, QueueCounters
 from brokers.metrics.lag.counter_readings import Counted, compute_net_inflow_range
 from brokers.metrics.lag.flow_state import FlowState
 from brokers.metrics.lag.purge import PURGED, track_unacked_after_purge
-from brokers.metrics.lag.statistics_interval import Floats, QueueCounters
 
 Mask = NDArray[np.bool_]
 

@@ -17,9 +17,9 @@ from django.db.models import QuerySet
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
+from brokers.metrics.counters.statistics_interval import BEAT_MS, QueueCounters
+from brokers.metrics.counters.uncounted import UNCOUNTED, InflowEstimates, MissedTraffic
 from brokers.metrics.lag.arrivals import HORIZON_MS, wrap_to_uint32
-from brokers.metrics.lag.queue_roles import get_queue_roles
-from brokers.metrics.lag.statistics_interval import BEAT_MS, QueueCounters
 from brokers.metrics.lag.time_lag import (
     LagModel,
     LagSource,
@@ -27,7 +27,7 @@ from brokers.metrics.lag.time_lag import (
     compute_lag,
     rebuild_arrival_history,
 )
-from brokers.metrics.lag.uncounted import UNCOUNTED, InflowEstimates, MissedTraffic
+from brokers.metrics.queue_roles import get_queue_roles
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.metrics import STOCKS, Kind

@@ -94,7 +94,7 @@ class Upkeep(models.Model):
 
 
 class QueuePaces(models.Model):
-    """How a broker's queues are worked, encoded by brokers.metrics.lag.pace_store."""
+    """How a broker's queues are worked, encoded by brokers.metrics.consumer_states.pace_store."""
 
     broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="queue_paces")
     learned = models.BinaryField(default=b"")

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from brokers.metrics.lag.pauses import FIRST_GRACE_S
+from brokers.metrics.consumer_states.pauses import FIRST_GRACE_S
 from brokers.rabbitmq.connections.stuck_consumers import HeldMessages, is_consumer_stuck
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management.channels import ChannelInfo

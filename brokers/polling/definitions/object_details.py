@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from brokers.core import clock
-from brokers.metrics.lag.pace_store import BrokerPaces
+from brokers.metrics.consumer_states.pace_store import BrokerPaces
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.clients import (
     confirm_stuck_consumers,

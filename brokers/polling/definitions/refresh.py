@@ -17,7 +17,7 @@ from django.db import DatabaseError
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import record_failure
-from brokers.metrics.lag.pace_store import get_broker_paces
+from brokers.metrics.consumer_states.pace_store import get_broker_paces
 from brokers.metrics.lag.time_lag_tracker import estimate_message_ages_by_queue
 from brokers.metrics.series import store
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot

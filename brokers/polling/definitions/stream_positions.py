@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from brokers.core.nul_characters import replace_nul_characters
-from brokers.metrics.lag.streams.positions import StreamPositions, Subscription, update_positions
+from brokers.metrics.consumer_states.streams.positions import StreamPositions, Subscription, update_positions
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot

@@ -1,6 +1,6 @@
 """Detects clients that use protocols other than AMQP 0-9-1 and sums their traffic.
 
-RabbitMQ counts this traffic per node but not per queue. See brokers.metrics.lag.uncounted.
+RabbitMQ counts this traffic per node but not per queue. See brokers.metrics.counters.uncounted.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
-from brokers.metrics.lag.uncounted import UNCOUNTED, OtherProtocolCounts
+from brokers.metrics.counters.uncounted import UNCOUNTED, OtherProtocolCounts
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.types import Scrape

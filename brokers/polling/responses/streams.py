@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
-from brokers.metrics.lag.streams.positions import StreamPositions
+from brokers.metrics.consumer_states.streams.positions import StreamPositions
 from brokers.rabbitmq.management.streams import StreamConsumer
 
 # Maximum number of consumers kept across all streams. Those with the highest lag are kept.

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.queue_roles import get_queue_roles
+from brokers.metrics.queue_roles import get_queue_roles
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import DISCARDED, METRICS, Kind

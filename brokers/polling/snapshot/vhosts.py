@@ -12,7 +12,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.queue_roles import get_queue_roles
+from brokers.metrics.queue_roles import get_queue_roles
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.polling.responses.families import VHOST_BY_EXCHANGE, VHOST_BY_QUEUE, VHOST_COUNTERS

@@ -8,8 +8,8 @@ from dataclasses import replace
 import numpy as np
 
 from brokers.cluster.probe.last_round import get_probe_metrics
-from brokers.metrics.lag import derived_columns
-from brokers.metrics.lag.exits.nacks import add_nack_rates
+from brokers.metrics import derived_columns
+from brokers.metrics.exits.nacks import add_nack_rates
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind

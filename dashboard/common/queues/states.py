@@ -17,10 +17,10 @@ from brokers.findings.health.message_loss import flag_overflowing_queues
 from brokers.findings.health.problem import Code
 from brokers.findings.health.summary import summarize_snapshot
 from brokers.findings.health.text.consumers import describe_consumer_state
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.uncounted import MissedTraffic
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.counters.uncounted import MissedTraffic
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.temporary_queues import is_known_as_temporary
 from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows

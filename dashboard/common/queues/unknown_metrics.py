@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from brokers.metrics.lag.uncounted import COUNTERS, MissedTraffic
+from brokers.metrics.counters.uncounted import COUNTERS, MissedTraffic
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.collected import COLLECTED_METRICS
 from brokers.metrics.series.metrics import Kind

@@ -15,7 +15,7 @@ from brokers.findings.health.broker_facts import BrokerFacts
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.filling import HORIZON_S, forecast_seconds_until_full
 from brokers.findings.health.problem import Code
-from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detector import Schedule

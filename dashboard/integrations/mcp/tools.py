@@ -23,10 +23,10 @@ from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.peek.filtering import PeekFilter
 from brokers.messages.peek.planning import PeekMethod, PeekPlan, needs_policy_consent
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.counters.uncounted import MissedTraffic
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.lag.time_lag import LagSource
-from brokers.metrics.lag.uncounted import MissedTraffic
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.incidents.problem import Problem

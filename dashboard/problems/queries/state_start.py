@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
 from brokers.core.clock import DAY_MS
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import BrokerObject

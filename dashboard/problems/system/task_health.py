@@ -11,7 +11,7 @@ from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.jobs.periodic.models import TaskStatus
 from brokers.jobs.periodic.status import list_task_statuses
-from brokers.metrics.lag.derived_columns import FAILURES_PART, LAG_PART, STATES_PART
+from brokers.metrics.derived_columns import FAILURES_PART, LAG_PART, STATES_PART
 from brokers.problems.incidents.broker_problems import ESSENTIAL_PARTS
 from brokers.problems.notifications.compose import ROUTING_PART
 from brokers.problems.notifications.schedule import DELIVER, TRACK

@@ -6,7 +6,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.findings.health.text.work import get_queue_work
-from brokers.metrics.lag.pace_store import WorkSource
+from brokers.metrics.consumer_states.pace_store import WorkSource
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from dashboard.core.api.schemas import Moment, format_timestamp

@@ -11,7 +11,7 @@ import numpy as np
 from brokers.core.text.queue_links import build_queue_list_url
 from brokers.findings.health.queue_capacity import find_reached_length_limit
 from brokers.findings.health.text.overflow import describe_full_queue
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from dashboard.common.lists.cell_cache import CellCache
 from dashboard.common.lists.columns import StaticCell, Tag
 from dashboard.common.metrics import cell_builders

@@ -14,7 +14,7 @@ from brokers.findings.health.queue_capacity import find_reached_length_limit
 from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.findings.health.text.work import describe_work, get_queue_work
 from brokers.metrics.collected import get_value_with_collected
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.rights import Rights

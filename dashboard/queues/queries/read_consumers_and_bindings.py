@@ -20,7 +20,7 @@ from brokers.core.severity import Severity
 from brokers.findings.current import get_current_findings
 from brokers.findings.health.analysis import is_reported_as_stuck
 from brokers.findings.health.text.work import get_queue_work
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.streams import StreamPublisher

@@ -15,8 +15,8 @@ import numpy as np
 
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.read import Series
 from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail

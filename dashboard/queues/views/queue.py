@@ -14,7 +14,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_queue_list_url, build_queue_url
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights

@@ -21,8 +21,8 @@ from django.test import Client, override_settings
 from brokers.alerts.delivery import courier
 from brokers.core.decoders import warm_up_msgspec_decoders
 from brokers.jobs.periodic.runner import is_task_due, run_task
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, tasks

@@ -18,7 +18,7 @@ from brokers.findings.current import get_current_findings
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.models import NewestOnly
 from brokers.messages.reading.queue_lock import lock_queue
-from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns
+from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot

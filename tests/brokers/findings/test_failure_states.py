@@ -9,10 +9,10 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.metrics.lag.exits.columns import judge_latest_reading
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.exits.readings import COUNTERS, RATIO, STATE, extract_reading
-from brokers.metrics.lag.exits.routes import build_exit_routes
+from brokers.metrics.exits.columns import judge_latest_reading
+from brokers.metrics.exits.failure_state import FailureState
+from brokers.metrics.exits.readings import COUNTERS, RATIO, STATE, extract_reading
+from brokers.metrics.exits.routes import build_exit_routes
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import KnownObject

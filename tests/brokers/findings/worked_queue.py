@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.exits.readings import COUNTERS
 from brokers.registry.details import QueueDetail
 
 FAULT_S = 200

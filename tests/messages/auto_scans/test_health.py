@@ -8,7 +8,7 @@ import pytest
 
 from brokers.core import clock
 from brokers.messages.auto_scans import read, scheduler
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.claims import PollType, claim_poll

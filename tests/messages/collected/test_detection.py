@@ -17,9 +17,9 @@ from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.storage import insert_messages
 from brokers.messages.auto_scans.poll_metrics import add_collected_metrics
 from brokers.messages.models import ArchivedMessage
-from brokers.metrics.lag.derived_columns import PollInputs, add_derived_columns
-from brokers.metrics.lag.exits.readings import COUNTERS
-from brokers.metrics.lag.pace_store import load_learned_paces
+from brokers.metrics.consumer_states.pace_store import load_learned_paces
+from brokers.metrics.derived_columns import PollInputs, add_derived_columns
+from brokers.metrics.exits.readings import COUNTERS
 from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from brokers.messages.queues.facts import fetch_queue_info
-from brokers.metrics.lag import state
-from brokers.metrics.lag.queue_trends import QueuePoll, QueueTrends
+from brokers.metrics.consumer_states import state
+from brokers.metrics.consumer_states.queue_trends import QueuePoll, QueueTrends
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.queues import DeadLetterSettings, is_named_like_dead_letter_queue
 from brokers.registry.details import QueueDetail

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from brokers.metrics.lag.pauses import FIRST_GRACE_S
+from brokers.metrics.consumer_states.pauses import FIRST_GRACE_S
 from tests.support.messages.dead_letters import Shop
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.warren.browser import sign_in_page

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detectors import unroutable

@@ -13,8 +13,8 @@ from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
 from brokers.core.clock import now_ms
 from brokers.findings.current import get_current_findings
 from brokers.findings.health.analysis import is_reported_as_stuck
-from brokers.metrics.lag.pace_store import save_learned_paces
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.pace_store import save_learned_paces
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

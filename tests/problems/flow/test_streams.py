@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from brokers.findings.current import get_current_findings
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.streams.columns import correct_consumer_states, find_stopped_readings
-from brokers.metrics.lag.streams.positions import StreamPositions, Subscription, update_positions
-from brokers.metrics.lag.work_hints import CODES, WorkHints
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.streams.columns import correct_consumer_states, find_stopped_readings
+from brokers.metrics.consumer_states.streams.positions import StreamPositions, Subscription, update_positions
+from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState

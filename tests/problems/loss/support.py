@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.exits.readings import COUNTERS
 from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.problems.detection.detector import Detector, Result
 from brokers.registry import slots

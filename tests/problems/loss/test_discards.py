@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from brokers.core.text.queue_links import build_queue_url
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.polling.models import BrokerEvent
 from brokers.problems.detection.detectors import dead_letter_routes, discards
 from brokers.registry.details import QueueDetail, VhostDetail

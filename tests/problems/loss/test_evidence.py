@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.problems.detection.detectors import consumers, disappearances, discards
 from brokers.timeline.models import ObservedChange

@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from brokers.findings.health.loss_evidence import bound_losses
-from brokers.metrics.lag.exits.losses import find_losses
-from brokers.metrics.lag.exits.readings import extract_reading
-from brokers.metrics.lag.exits.routes import build_exit_routes
+from brokers.metrics.exits.losses import find_losses
+from brokers.metrics.exits.readings import extract_reading
+from brokers.metrics.exits.routes import build_exit_routes
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.registry.slots import KnownObject

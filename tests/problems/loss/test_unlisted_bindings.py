@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from brokers.metrics.lag.exits.readings import COUNTERS
+from brokers.metrics.exits.readings import COUNTERS
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.problems.detection.detectors import unroutable

@@ -9,7 +9,7 @@ import pytest
 from brokers.core.clock import now_ms
 from brokers.jobs.periodic.parts import run_part, store_part_results
 from brokers.jobs.periodic.runner import run_task
-from brokers.metrics.lag.derived_columns import STATES_PART
+from brokers.metrics.derived_columns import STATES_PART
 from brokers.polling.claims import PollType, claim_poll
 from brokers.polling.models import PollState
 from brokers.polling.state import Condition, get_broker_state

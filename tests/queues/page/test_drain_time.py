@@ -5,8 +5,8 @@ import time
 
 import pytest
 
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.lag.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

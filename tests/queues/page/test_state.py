@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.read import Series
 from brokers.registry.details import QueueDetail
 from dashboard.common.queues.states import determine_queue_state

@@ -12,7 +12,7 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.read import SeriesByObject, read_metrics_by_object
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker, BrokerObject

@@ -10,7 +10,7 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from brokers.core.clock import now_ms
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role, Scope

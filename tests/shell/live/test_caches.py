@@ -12,7 +12,7 @@ import pytest
 
 from brokers.core.clock import now_ms
 from brokers.findings.health.outcomes import compute_outcomes, get_queue_outcomes, load_exit_history
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import Series

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
-from brokers.metrics.lag.statistics_interval import QueueCounters
+from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.lag.time_lag import LagModel, LagSource, compute_lag
 from brokers.metrics.lag.time_lag_tracker import does_queue_requeue_at_tail
 from brokers.metrics.series.codec import decode_snapshot

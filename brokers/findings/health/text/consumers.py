@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.metrics.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.uncounted import MissedTraffic
+from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.counters.uncounted import MissedTraffic
 
 _NOT_COUNTED = "Consumer rates are unknown because RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
 

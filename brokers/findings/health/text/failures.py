@@ -10,8 +10,8 @@ from brokers.core.text.wording import format_quantity, format_truncated_list
 from brokers.findings.health.details import describe_application, get_queue_traits
 from brokers.findings.health.failures import QueueFailure
 from brokers.findings.health.outcomes import Outcomes
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 

@@ -6,7 +6,7 @@ from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
 from brokers.core.units.plurals import pluralize
 from brokers.findings.health.details import decode_object_detail, describe_application, get_queue_traits
-from brokers.metrics.lag.pace_store import QueueWork, WorkSource, get_broker_paces
+from brokers.metrics.consumer_states.pace_store import QueueWork, WorkSource, get_broker_paces
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern

@@ -14,7 +14,7 @@ from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.findings.health.details import decode_object_detail, get_queue_traits
-from brokers.metrics.lag.exits.readings import STEP_MS, load_readings, select_series
+from brokers.metrics.exits.readings import STEP_MS, load_readings, select_series
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.queues import select_lasting_queues

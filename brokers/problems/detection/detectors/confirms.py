@@ -13,8 +13,8 @@ from brokers.findings.finding import Finding
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.loss_evidence import ClusterHistory
-from brokers.metrics.lag.exits import frames as polls
-from brokers.metrics.lag.exits.routes import get_exit_settings
+from brokers.metrics.exits import frames as polls
+from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL

@@ -21,11 +21,11 @@ from brokers.findings.health.steps import Step
 from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.findings.health.text.work import describe_missed_pace, get_queue_work
 from brokers.findings.levels import WAITING
-from brokers.metrics.lag.derived_columns import STATES_PART
-from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
-from brokers.metrics.lag.pace_store import get_broker_paces
-from brokers.metrics.lag.pauses import FIRST_GRACE_S
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.pace_store import get_broker_paces
+from brokers.metrics.consumer_states.pauses import FIRST_GRACE_S
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.derived_columns import STATES_PART
+from brokers.metrics.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (

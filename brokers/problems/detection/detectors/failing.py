@@ -12,8 +12,8 @@ from brokers.findings.health.failures import QueueFailure
 from brokers.findings.health.problem import Code
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.failures import describe_queue_failure
-from brokers.metrics.lag.derived_columns import FAILURES_PART
-from brokers.metrics.lag.exits.failure_state import FailureState
+from brokers.metrics.derived_columns import FAILURES_PART
+from brokers.metrics.exits.failure_state import FailureState
 from brokers.problems.detection.analyzed import (
     add_up_messages,
     build_queue_findings,

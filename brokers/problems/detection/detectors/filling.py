@@ -12,8 +12,8 @@ from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import TROUBLES, QueueGroup, group_nearly_full_queues
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.overflow import advise_on_full_queue
-from brokers.metrics.lag.exits.routes import get_exit_settings
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.analyzed import (

@@ -21,10 +21,10 @@ from brokers.findings.health.streams import (
     list_reader_lags,
     load_stream_summary,
 )
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.streams.positions import MISSING_MS
 from brokers.metrics.current_values import flag_streams
-from brokers.metrics.lag.derived_columns import STATES_PART
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.streams.positions import MISSING_MS
+from brokers.metrics.derived_columns import STATES_PART
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.streams import StreamReaderSummary

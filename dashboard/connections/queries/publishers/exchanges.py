@@ -10,7 +10,7 @@ import numpy as np
 from brokers.core import clock
 from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.lag.exits.nacks import estimate_nack_rates, list_rejecting_queues
+from brokers.metrics.exits.nacks import estimate_nack_rates, list_rejecting_queues
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.clients.drop_counts import count_drops, fetch_channel_counters

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.statistics_interval import QueueCounters
+from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.lag.time_lag import LagModel, LagSource, compute_lag
 
 START, SECONDS, POLL_MS, BEAT_MS = 1_000_000, 600, 5_000, 5_000

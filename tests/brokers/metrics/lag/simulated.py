@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.statistics_interval import BEAT_MS, QueueCounters
+from brokers.metrics.counters.statistics_interval import BEAT_MS, QueueCounters
 from brokers.metrics.lag.time_lag import Lag, LagModel, LagSource, compute_lag
 
 POLL_MS = 5_000

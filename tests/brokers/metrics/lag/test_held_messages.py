@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.metrics.lag.statistics_interval import QueueCounters
+from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.lag.time_lag import LagModel, LagSource, compute_lag
 
 START_S = 1_700_000_000

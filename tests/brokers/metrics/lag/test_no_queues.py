@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.metrics.lag.exits.ledger import find_unbalanced_queues
-from brokers.metrics.lag.exits.readings import COUNTERS, extract_reading
+from brokers.metrics.exits.ledger import find_unbalanced_queues
+from brokers.metrics.exits.readings import COUNTERS, extract_reading
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 

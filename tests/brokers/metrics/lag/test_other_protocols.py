@@ -10,10 +10,10 @@ import numpy as np
 import pytest
 
 from brokers.core import by_broker
-from brokers.metrics.lag import derived_columns
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.streams.positions import StreamPositions, Subscription, update_positions
-from brokers.metrics.lag.uncounted import MissedTraffic, OtherProtocolCounts
+from brokers.metrics import derived_columns
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.streams.positions import StreamPositions, Subscription, update_positions
+from brokers.metrics.counters.uncounted import MissedTraffic, OtherProtocolCounts
 from brokers.metrics.series import store
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind

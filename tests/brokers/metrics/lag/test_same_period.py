@@ -7,8 +7,8 @@ import math
 import numpy as np
 import pytest
 
+from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from tests.brokers.metrics.states.test_state_detection import TROUBLES, WELL

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.metrics.lag.statistics_interval import QueueCounters
+from brokers.metrics.counters.statistics_interval import QueueCounters
 from brokers.metrics.lag.time_lag import (
     Lag,
     LagModel,

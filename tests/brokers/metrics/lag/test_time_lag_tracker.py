@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 
 from brokers.core import by_broker
-from brokers.metrics.lag import derived_columns, time_lag_tracker
+from brokers.metrics import derived_columns
+from brokers.metrics.lag import time_lag_tracker
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.lag.time_lag_tracker import does_queue_requeue_at_tail
 from brokers.metrics.series import store, upkeep

@@ -6,8 +6,8 @@ import math
 
 import numpy as np
 
-from brokers.metrics.lag.uncounted import MissedTraffic
-from brokers.metrics.lag.uncounted_sums import (
+from brokers.metrics.counters.uncounted import MissedTraffic
+from brokers.metrics.counters.uncounted_sums import (
     CounterHistory,
     discard_incomplete_exchange_counters,
     discard_incomplete_vhost_counters,

@@ -9,8 +9,9 @@ import pytest
 from django.db import OperationalError
 
 from brokers.core import by_broker
-from brokers.metrics.lag import consumer_state_tracker, derived_columns
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics import derived_columns
+from brokers.metrics.consumer_states import tracker
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
@@ -66,18 +67,18 @@ def test_two_workers_compute_the_same_states_as_one(
     broker = make_broker()
     directory = _make_directory(broker)
     workers = [
-        consumer_state_tracker._Tracker(),
-        consumer_state_tracker._Tracker(),
+        tracker._Tracker(),
+        tracker._Tracker(),
     ]
     found = []
     for number, one in enumerate(shown):
         if number > 3:
             monkeypatch.setattr(
-                consumer_state_tracker,
+                tracker,
                 "_rebuild_states_from_snapshots",
                 lambda *_: pytest.fail("it went through minutes of the log again"),
             )
-        consumer_state_tracker._trackers[broker.id] = workers[number // 2 % 2]
+        tracker._trackers[broker.id] = workers[number // 2 % 2]
         snapshot = derived_columns.add_derived_columns(broker.id, _make_snapshot(one), directory)
         save_snapshot(broker.id, snapshot, 5000)
         found.append(snapshot.table(Kind.QUEUE).value(0, "consumer_state"))
@@ -126,7 +127,7 @@ def test_tracker_error_leaves_the_state_unknown(monkeypatch, caplog, error, is_i
     def raise_error(*_: object) -> None:
         raise error
 
-    monkeypatch.setattr(consumer_state_tracker, "process_poll", raise_error)
+    monkeypatch.setattr(tracker, "process_poll", raise_error)
     snapshot = derived_columns.add_derived_columns(
         broker.id, _make_snapshot(next(iter(simulate_polls(ACTS, BEATS)))), _make_directory(broker)
     )

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from tests.brokers.metrics.states.workers import Workload, judge_workloads
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
 from tests.support.cases import all_cases
 
 

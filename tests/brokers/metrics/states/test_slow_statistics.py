@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from brokers.metrics.lag.depth_interval import DepthIntervalEstimator
-from brokers.metrics.lag.slow_statistics import ConsumerStateHistory, process_poll
-from brokers.metrics.lag.state import METRICS, ConsumerState, QueuePoll
+from brokers.metrics.consumer_states.slow_statistics import ConsumerStateHistory, process_poll
+from brokers.metrics.consumer_states.state import METRICS, ConsumerState, QueuePoll
+from brokers.metrics.counters.depth_interval import DepthIntervalEstimator
 from tests.brokers.metrics.states.playing import count_polls_until_state
 from tests.brokers.metrics.states.test_state_detection import ALWAYS, TROUBLES, WELL
 from tests.support.cases import all_cases

@@ -8,9 +8,10 @@ import pytest
 from brokers.core import by_broker
 from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.health.text.work import describe_missed_pace
-from brokers.metrics.lag import derived_columns, pace_store
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.work_hints import WorkOverride
+from brokers.metrics import derived_columns
+from brokers.metrics.consumer_states import pace_store
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.work_hints import WorkOverride
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

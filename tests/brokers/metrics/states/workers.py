@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.metrics.lag.state import ConsumerState, QueuePoll, QueueTrends, update_consumer_states
-from brokers.metrics.lag.work_hints import CODES, WorkHints
+from brokers.metrics.consumer_states.state import ConsumerState, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 
 START_MS = 1_700_000_000_000

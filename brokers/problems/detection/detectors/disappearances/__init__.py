@@ -12,10 +12,10 @@ from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.findings.health.details import get_queue_traits
 from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.messages.delivery_limit.interrupted_reads import count_rescued_messages
-from brokers.metrics.lag.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
-from brokers.metrics.lag.exits.frames import load_frames
-from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
-from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.counters.statistics_interval import BEAT_MS
+from brokers.metrics.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
+from brokers.metrics.exits.frames import load_frames
+from brokers.metrics.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.fetching.capability_cache import decode_capabilities

@@ -8,7 +8,7 @@ from functools import cache, partial
 import numpy as np
 
 from brokers.core.clock import HOUR_MS, MINUTE_MS
-from brokers.metrics.lag.exits.frames import read_queues
+from brokers.metrics.exits.frames import read_queues
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.past_snapshots import read_snapshots_at
 from brokers.problems.detection.detectors.disappearances.events import Cause, Event

@@ -17,11 +17,11 @@ from brokers.findings.health.outcomes import ExitHistory, load_exit_history
 from brokers.findings.health.steps import Step
 from brokers.findings.health.text.work import get_queue_work
 from brokers.jobs.periodic.parts import has_part_failed
-from brokers.metrics.lag.derived_columns import FAILURES_PART
-from brokers.metrics.lag.exits.losses import Losses, find_losses
-from brokers.metrics.lag.exits.routes import get_exit_settings
-from brokers.metrics.lag.pauses import GRACE_S
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.pauses import GRACE_S
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.derived_columns import FAILURES_PART
+from brokers.metrics.exits.losses import Losses, find_losses
+from brokers.metrics.exits.routes import get_exit_settings
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind

@@ -6,7 +6,7 @@ import msgspec
 import numpy as np
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
-from brokers.metrics.lag.exits.losses import Loss
+from brokers.metrics.exits.losses import Loss
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Stands for a queue's ID if the queue is unknown.

@@ -17,8 +17,8 @@ from brokers.findings.health.details import describe_application, get_queue_trai
 from brokers.findings.health.queue_capacity import get_length_limit
 from brokers.findings.health.text.failures import format_names
 from brokers.findings.health.text.overflow import advise_on_full_queue, format_loss_rate
-from brokers.metrics.lag.exits.routes import ExitSettings, get_exit_settings
-from brokers.metrics.lag.state import ConsumerState
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.exits.routes import ExitSettings, get_exit_settings
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.detection.detectors.discards.episodes import BROKER, Episode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.lag.queue_trends import Flags, Floats
+from brokers.metrics.consumer_states.queue_trends import Flags, Floats
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot

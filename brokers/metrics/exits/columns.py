@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from brokers.metrics.lag.exits.failure_state import classify_failures
-from brokers.metrics.lag.exits.ledger import MIN_READINGS, build_ledger, find_publishers, find_unbalanced_queues
-from brokers.metrics.lag.exits.readings import (
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.failure_state import classify_failures
+from brokers.metrics.exits.ledger import MIN_READINGS, build_ledger, find_publishers, find_unbalanced_queues
+from brokers.metrics.exits.readings import (
     RATIO,
     STATE,
     Reading,
@@ -17,8 +18,7 @@ from brokers.metrics.lag.exits.readings import (
     load_readings,
     select_series,
 )
-from brokers.metrics.lag.exits.routes import ExitRoutes, get_exit_routes
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.exits.routes import ExitRoutes, get_exit_routes
 from brokers.metrics.series.codec import EMPTY, Snapshot
 from brokers.metrics.series.compact import KEEP_MS
 from brokers.metrics.series.current import get_metric_values_for_objects

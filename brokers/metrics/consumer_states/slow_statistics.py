@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 
 import numpy as np
 
-from brokers.metrics.lag.queue_trends import METRICS, Floats, QueuePoll, QueueTrends
-from brokers.metrics.lag.state import update_consumer_states
-from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.consumer_states.queue_trends import METRICS, Floats, QueuePoll, QueueTrends
+from brokers.metrics.consumer_states.state import update_consumer_states
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.series.current import build_reorder_function
 
 # Polls are sometimes early.

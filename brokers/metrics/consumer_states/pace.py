@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.metrics.lag.backlog_growth import GROWTH_COLUMNS, track_growth
-from brokers.metrics.lag.pauses import GRACE_S, PAUSE_FIELDS, SHORTEST_S, Pauses, get_pauses
-from brokers.metrics.lag.queue_trends import Flags, Floats, QueueChanges, Slots
-from brokers.metrics.lag.work_hints import CODES, WorkHints
+from brokers.metrics.consumer_states.backlog_growth import GROWTH_COLUMNS, track_growth
+from brokers.metrics.consumer_states.pauses import GRACE_S, PAUSE_FIELDS, SHORTEST_S, Pauses, get_pauses
+from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges, Slots
+from brokers.metrics.consumer_states.work_hints import CODES, WorkHints
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import build_reorder_function
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern

@@ -12,21 +12,23 @@ from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
 from brokers.jobs.periodic.parts import run_part
-from brokers.metrics.lag import consumer_state_tracker, protocol_gaps, time_lag_tracker
-from brokers.metrics.lag.exits.columns import compute_failure_columns
-from brokers.metrics.lag.exits.failure_state import FailureState
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.statistics_interval import BEAT_MS
-from brokers.metrics.lag.streams.columns import (
+from brokers.metrics.consumer_states import tracker
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.streams.columns import (
     StoppedReading,
     add_unread_messages,
     correct_consumer_states,
     find_listed_lags,
     find_stopped_readings,
 )
-from brokers.metrics.lag.streams.positions import StreamPositions
+from brokers.metrics.consumer_states.streams.positions import StreamPositions
+from brokers.metrics.counters import protocol_gaps
+from brokers.metrics.counters.statistics_interval import BEAT_MS
+from brokers.metrics.counters.uncounted import OtherProtocolCounts
+from brokers.metrics.exits.columns import compute_failure_columns
+from brokers.metrics.exits.failure_state import FailureState
+from brokers.metrics.lag import time_lag_tracker
 from brokers.metrics.lag.time_lag import LagSource
-from brokers.metrics.lag.uncounted import OtherProtocolCounts
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.collected import COLLECTED
 from brokers.metrics.series.metrics import Kind
@@ -116,12 +118,12 @@ def _compute_lag(broker_id: int, snapshot: Snapshot, directory: ObjectIndex, fac
 
 
 def _add_consumer_states(broker_id: int, lag: _Lag, directory: ObjectIndex, last: Snapshot | None) -> dict[str, Column]:
-    states = consumer_state_tracker.compute_consumer_states(
+    states = tracker.compute_consumer_states(
         broker_id, lag.snapshot, directory, lag.every_ms, _list_collected_queues(last)
     )
-    tentative = consumer_state_tracker.get_tentative_flags(broker_id, lag.snapshot.table(Kind.QUEUE).slots)
-    columns = lag.columns | {consumer_state_tracker.STATE: states, consumer_state_tracker.TENTATIVE: tentative}
-    correct_consumer_states(columns, lag.stopped, consumer_state_tracker.get_work_hints(broker_id))
+    tentative = tracker.get_tentative_flags(broker_id, lag.snapshot.table(Kind.QUEUE).slots)
+    columns = lag.columns | {tracker.STATE: states, tracker.TENTATIVE: tentative}
+    correct_consumer_states(columns, lag.stopped, tracker.get_work_hints(broker_id))
     return columns
 
 
@@ -130,7 +132,7 @@ def _list_collected_queues(last: Snapshot | None) -> list[int]:
     if last is None or COLLECTED not in last.table(Kind.QUEUE).columns:
         return []
     table = last.table(Kind.QUEUE)
-    is_idle = table.column(consumer_state_tracker.STATE) == ConsumerState.IDLE
+    is_idle = table.column(tracker.STATE) == ConsumerState.IDLE
     slots: list[int] = table.slots[(table.column(COLLECTED) >= 0) & is_idle].tolist()
     return slots
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.metrics.lag.queue_trends import Flags, Floats, QueueChanges
+from brokers.metrics.consumer_states.queue_trends import Flags, Floats, QueueChanges
 
 GROWTH_COLUMNS = (
     # The backlog before the rise, its highest value, the time since then, and the normal time between two highs.

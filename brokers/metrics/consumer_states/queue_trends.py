@@ -1,6 +1,6 @@
 """Tracks trends in each queue's depth and counters across polls.
 
-`brokers.metrics.lag.state` uses these trends to decide each queue's consumer state.
+`brokers.metrics.consumer_states.state` uses these trends to decide each queue's consumer state.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.uncounted import MissedTraffic
-from brokers.metrics.lag.work_hints import WorkHints
+from brokers.metrics.consumer_states.work_hints import WorkHints
+from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.metrics import STOCKS
@@ -122,7 +122,7 @@ class QueueTrends:
     columns: Mapping[str, Floats] = field(default_factory=dict)
     # The time between the last two polls.
     span_ms: int = 0
-    # The columns of `brokers.metrics.lag.pace`.
+    # The columns of `brokers.metrics.consumer_states.pace`.
     paces: Table | None = None
 
     def get_max_ms_between_polls(self) -> float:

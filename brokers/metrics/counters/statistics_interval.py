@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 Floats = NDArray[np.float64]
 
-# Queues report their depth every 5 s by default (see brokers.metrics.lag.depth_interval), and slightly later when busy.
+# Queues report their depth every 5 s by default (see `depth_interval`), and slightly later when busy.
 # The management API always samples its counters every 5 s.
 BEAT_MS = 5_000
 _LATER_MS = 1_000

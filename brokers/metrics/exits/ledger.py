@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
-from brokers.metrics.lag.exits.routes import ExitRoutes, ExitSettings
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
+from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
 
 Flags = NDArray[np.bool_]
 # One row of a ledger for each queue.

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.statistics_interval import BEAT_MS
+from brokers.metrics.counters.statistics_interval import BEAT_MS
 from brokers.metrics.series.current import build_reorder_function
 
 Floats = NDArray[np.float64]

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.metrics.lag.exits.ledger import Flags, Ledger
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.ledger import Flags, Ledger
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 # Without a queue TTL, messages must leave in this many steps to show that they have their own TTL and weren't purged.

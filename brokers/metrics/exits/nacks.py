@@ -12,8 +12,8 @@ import re
 import msgspec
 import numpy as np
 
-from brokers.metrics.lag.exits.routes import ExitRoutes, ExitSettings
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.routes import ExitRoutes, ExitSettings
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot

@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.lag.pace import get_declared_pauses
-from brokers.metrics.lag.queue_trends import Floats
-from brokers.metrics.lag.state import ConsumerState
-from brokers.metrics.lag.streams.positions import MISSING_MS, Position, StreamPositions
-from brokers.metrics.lag.work_hints import WorkHints
+from brokers.metrics.consumer_states.pace import get_declared_pauses
+from brokers.metrics.consumer_states.queue_trends import Floats
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.consumer_states.streams.positions import MISSING_MS, Position, StreamPositions
+from brokers.metrics.consumer_states.work_hints import WorkHints
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.metrics.lag.exits.ledger import Ledger, Starts, compute_increase, pick
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.exits.ledger import Ledger, Starts, compute_increase, pick
 
 # Outcomes cover this long. On a quiet queue, they reach further back to include this many deliveries.
 SPAN_S, _MIN_DELIVERIES = 120, 20

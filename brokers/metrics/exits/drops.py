@@ -10,9 +10,9 @@ import msgspec
 import numpy as np
 
 from brokers.core.clock import MINUTE_MS
-from brokers.metrics.lag.exits import frames as polls
-from brokers.metrics.lag.exits.routes import ExitSettings
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.exits import frames as polls
+from brokers.metrics.exits.routes import ExitSettings
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot

@@ -16,15 +16,15 @@ from django.db import DatabaseError
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
-from brokers.metrics.lag import pace_store
-from brokers.metrics.lag.pace import select_pace_columns
-from brokers.metrics.lag.queue_roles import get_queue_roles
-from brokers.metrics.lag.queue_trends import build_initial_trends
-from brokers.metrics.lag.slow_statistics import ConsumerStateHistory, process_poll
-from brokers.metrics.lag.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
-from brokers.metrics.lag.statistics_interval import BEAT_MS
-from brokers.metrics.lag.uncounted import UNCOUNTED
-from brokers.metrics.lag.work_hints import WorkHints, build_work_hints
+from brokers.metrics.consumer_states import pace_store
+from brokers.metrics.consumer_states.pace import select_pace_columns
+from brokers.metrics.consumer_states.queue_trends import build_initial_trends
+from brokers.metrics.consumer_states.slow_statistics import ConsumerStateHistory, process_poll
+from brokers.metrics.consumer_states.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
+from brokers.metrics.consumer_states.work_hints import WorkHints, build_work_hints
+from brokers.metrics.counters.statistics_interval import BEAT_MS
+from brokers.metrics.counters.uncounted import UNCOUNTED
+from brokers.metrics.queue_roles import get_queue_roles
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.metrics.series.current import build_reorder_function
 from brokers.metrics.series.index import get_newest_snapshot_row

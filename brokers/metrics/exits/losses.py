@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from brokers.metrics.lag.exits.ledger import Flags, Ledger, build_ledger, find_unbalanced_queues
-from brokers.metrics.lag.exits.readings import Reading, select_series
-from brokers.metrics.lag.exits.routes import ExitRoutes
-from brokers.metrics.lag.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
-from brokers.metrics.lag.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.counters.statistics_interval import BEAT_MS, Floats
+from brokers.metrics.exits.ledger import Flags, Ledger, build_ledger, find_unbalanced_queues
+from brokers.metrics.exits.readings import Reading, select_series
+from brokers.metrics.exits.routes import ExitRoutes
+from brokers.metrics.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
 from brokers.metrics.series.metrics import DISCARDED, HAS_TAP_QUEUE
 from brokers.rabbitmq.dead_letters.routes import Reason
 

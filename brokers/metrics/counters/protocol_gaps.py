@@ -1,7 +1,7 @@
 """Marks queue counters as unknown if they omit traffic from protocols other than AMQP 0-9-1.
 
 For streams, the publish count is inferred from the stream's growth. The logic that detects incomplete counters is in
-`brokers.metrics.lag.uncounted`. This module applies it to each snapshot and keeps its state between polls.
+`brokers.metrics.counters.uncounted`. This module applies it to each snapshot and keeps its state between polls.
 """
 
 from __future__ import annotations
@@ -13,11 +13,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
-from brokers.metrics.lag import time_lag_tracker
-from brokers.metrics.lag.depth_interval import DepthIntervalEstimator
-from brokers.metrics.lag.queue_roles import get_queue_roles
-from brokers.metrics.lag.statistics_interval import BEAT_MS
-from brokers.metrics.lag.uncounted import (
+from brokers.metrics.counters.depth_interval import DepthIntervalEstimator
+from brokers.metrics.counters.statistics_interval import BEAT_MS
+from brokers.metrics.counters.uncounted import (
     COUNTERS,
     UNCOUNTED,
     MissedTraffic,
@@ -28,11 +26,13 @@ from brokers.metrics.lag.uncounted import (
     find_queues_with_incomplete_outflow_counters,
     find_queues_with_incomplete_publish_counters,
 )
-from brokers.metrics.lag.uncounted_sums import (
+from brokers.metrics.counters.uncounted_sums import (
     CounterHistory,
     discard_incomplete_exchange_counters,
     discard_incomplete_vhost_counters,
 )
+from brokers.metrics.lag import time_lag_tracker
+from brokers.metrics.queue_roles import get_queue_roles
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.metrics import Kind

@@ -8,7 +8,7 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.collected import COLLECTED_TOTAL
 from brokers.metrics.series.current import compute_total_messages, get_metric_values_for_objects

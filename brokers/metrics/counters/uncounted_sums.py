@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.metrics.lag.uncounted import COUNTERS, LATELY_MS, Floats, MissedTraffic
+from brokers.metrics.counters.uncounted import COUNTERS, LATELY_MS, Floats, MissedTraffic
 from brokers.metrics.series.codec import Table
 
 # Publisher activity is counted per exchange.

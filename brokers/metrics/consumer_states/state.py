@@ -14,8 +14,8 @@ from enum import IntEnum
 
 import numpy as np
 
-from brokers.metrics.lag.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
-from brokers.metrics.lag.queue_trends import (
+from brokers.metrics.consumer_states.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
+from brokers.metrics.consumer_states.queue_trends import (
     COUNTERS,
     FORGET_MS,
     METRICS,

@@ -12,8 +12,8 @@ import numpy as np
 
 from brokers.core.by_broker import BrokerCache
 from brokers.core.versions import Version
-from brokers.metrics.lag.pace import get_job_seconds, select_pace_columns
-from brokers.metrics.lag.work_hints import CODES, WorkOverride
+from brokers.metrics.consumer_states.pace import get_job_seconds, select_pace_columns
+from brokers.metrics.consumer_states.work_hints import CODES, WorkOverride
 from brokers.metrics.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot, encode_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import QueuePaces

@@ -6,7 +6,7 @@ from dataclasses import dataclass, fields
 
 import numpy as np
 
-from brokers.metrics.lag.queue_trends import Flags, Floats
+from brokers.metrics.consumer_states.queue_trends import Flags, Floats
 
 # A shorter pause can't be told from RabbitMQ's reporting delay.
 SHORTEST_S = 10.0

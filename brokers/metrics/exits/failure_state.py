@@ -9,9 +9,9 @@ from enum import IntEnum
 
 import numpy as np
 
-from brokers.metrics.lag.exits.counts import SPAN_S, ExitCounts, count_exits
-from brokers.metrics.lag.exits.ledger import Flags, Ledger, Starts, compute_increase, find_last, pick
-from brokers.metrics.lag.statistics_interval import Floats
+from brokers.metrics.counters.statistics_interval import Floats
+from brokers.metrics.exits.counts import SPAN_S, ExitCounts, count_exits
+from brokers.metrics.exits.ledger import Flags, Ledger, Starts, compute_increase, find_last, pick
 
 
 class FailureState(IntEnum):

@@ -1,0 +1,1 @@
+"""How fresh a broker's counters are, and which of them omit traffic."""
