@@ -117,6 +117,8 @@ CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
 # See brokers.problems.notifications.changes.
 RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_notification"
+# See brokers.alerts.problems.
+PROBLEM_FLAGS_READER = "brokers.problems.detection.rule_flags.compute_problem_flags"
 # See brokers.polling.extra_metrics.
 POLL_METRIC_SOURCES = ["brokers.messages.auto_scans.poll_metrics.SOURCE"]
 

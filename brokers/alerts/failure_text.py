@@ -8,23 +8,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brokers.alerts.message import Message
-from brokers.messages.auto_scans.collected import is_collected
-from brokers.messages.models import ScanGroup
+from brokers.messages.scans.group_rows import find_scanned_group
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
+from brokers.messages.scans.store import ScanUnavailableError
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 _MAX_LENGTH = 300
-
-
-def find_scanned_group(group_id: int) -> ScanGroup | None:
-    """Return a failure group's entry in a scan. The archive's scan comes first only if the queue is collected."""
-    scanned = ScanGroup.objects.filter(group_id=group_id, scan__in=get_usable_scans())
-    rows = list(scanned.select_related("scan").order_by("scan__is_archive"))
-    if len(rows) > 1 and is_collected(rows[0].scan.broker_id, rows[0].scan.vhost, rows[0].scan.queue):
-        return rows[-1]
-    return rows[0] if rows else None
 
 
 def add_exceptions(message: Message) -> Message:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
-from brokers.alerts.models import OnMissing
+from brokers.alerts.models import RESERVED_LABELS, OnMissing
 from brokers.core.text.formats import format_size
 from brokers.core.text.names import describe_hidden_character
 from brokers.core.units.numbers import LARGEST

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from brokers.alerts.channels.alertmanager.transport import RESERVED_LABELS
 from brokers.alerts.document_fields import LABEL_NAME
+from brokers.alerts.models import RESERVED_LABELS
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
 from brokers.core.severity import Severity

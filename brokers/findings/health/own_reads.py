@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from brokers.findings.health.queues import find_stuck_consumers_per_queue
+from brokers.findings.health.stuck_consumers import find_stuck_consumers_per_queue
 from brokers.messages.models import QueueHold
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot

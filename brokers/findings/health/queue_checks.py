@@ -16,6 +16,7 @@ from brokers.findings.health.message_loss import compute_loss_rates
 from brokers.findings.health.problem import Code
 from brokers.findings.health.queues import QueueGroup, build_queue_group, group_rows_by_vhost
 from brokers.findings.health.steps import Step
+from brokers.findings.health.stuck_consumers import find_stuck_consumers_per_queue
 from brokers.jobs.periodic.parts import PartRun
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.exits.failure_state import FailureState
@@ -132,7 +133,7 @@ class QueueChecks:
         return {row for row in rows if (objects[row].vhost, objects[row].name) in expected}
 
     def _check_stuck_consumers(self) -> list[QueueGroup]:
-        found = queues.find_stuck_consumers_per_queue(self._snapshot)
+        found = find_stuck_consumers_per_queue(self._snapshot)
         stuck = {row: len(names) for row, names in found.items() if row not in self._held}
         by_vhost = group_rows_by_vhost(self._snapshot, sorted(stuck.keys() - self._down - self._stalled))
         groups = [

@@ -1,4 +1,4 @@
-"""Saves a scan's failure groups and their counts."""
+"""Saves and finds a scan's failure groups and their counts."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from django.db.models.fields.json import KT
 
 from brokers.core.nul_characters import remove_nul_characters
 from brokers.jobs.models import Job
+from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
@@ -22,6 +23,7 @@ from brokers.messages.scans import store
 from brokers.messages.scans.extract import summarize_group
 from brokers.messages.scans.index import GroupSummary, ScanIndex, load_summary
 from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.store import get_usable_scans
 from brokers.messages.scans.variants import count_variants, find_shared_text
 
 MAX_GROUPS: Final = 500
@@ -141,3 +143,12 @@ def save_repeated_failures(scan: Scan, returns: Mapping[str, Mapping[int, tuple[
                 group_id=group_id, kind=GroupEvent.Kind.CAME_BACK, job_id=job_id, defaults={"at_ms": at_ms}
             )
             GroupEvent.objects.filter(pk=event.pk, count__lt=count).update(count=count, at_ms=at_ms)
+
+
+def find_scanned_group(group_id: int) -> ScanGroup | None:
+    """Return a failure group's entry in a scan. The archive's scan comes first only if the queue is collected."""
+    scanned = ScanGroup.objects.filter(group_id=group_id, scan__in=get_usable_scans())
+    rows = list(scanned.select_related("scan").order_by("scan__is_archive"))
+    if len(rows) > 1 and is_collected(rows[0].scan.broker_id, rows[0].scan.vhost, rows[0].scan.queue):
+        return rows[-1]
+    return rows[0] if rows else None

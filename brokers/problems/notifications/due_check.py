@@ -34,6 +34,7 @@ CANDIDATES = " UNION ALL ".join(
         build_due_query(Recipient, "closed_ms IS NULL"),
     )
 )
+WAITING_NOTIFICATIONS = build_due_query(Notification, "next_try_ms <= %(now)s")
 
 
 def has_pending_notifications(now: int) -> bool:
@@ -78,3 +79,8 @@ def get_reminder_cutoff_ms(now: int) -> int:
 def get_ended_silences(now: int) -> QuerySet[Silence]:
     """Return the silences that have ended but have not been processed yet."""
     return Silence.objects.filter(Q(done=False, ends_ms__range=(0, now)) | match_silences_to_renew(now))
+
+
+def has_due_notifications(at_ms: int) -> bool:
+    """Return whether any notification is ready to send. Raises DatabaseError."""
+    return Notification.objects.filter(next_try_ms__lte=at_ms, channel__enabled=True).exists()

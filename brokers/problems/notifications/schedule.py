@@ -19,8 +19,8 @@ DELIVER = PeriodicTask(
     run="brokers.alerts.delivery.deliver",
     interval_s=1,
     limit_s=30,
-    needs_rows="brokers.alerts.due_check.WAITING_NOTIFICATIONS",
-    is_due="brokers.alerts.due_check.has_due_notifications",
+    needs_rows="brokers.problems.notifications.due_check.WAITING_NOTIFICATIONS",
+    is_due="brokers.problems.notifications.due_check.has_due_notifications",
     lease=False,
     queue=QUEUE,
 )

@@ -7,7 +7,6 @@ from unittest import mock
 import pytest
 from django.urls import reverse
 
-from brokers.alerts.problems import compute_problem_flags
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
@@ -15,6 +14,7 @@ from brokers.findings.health.summary import clear_summary_cache
 from brokers.findings.models import DetectorRecord
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.problems.detection.rule_flags import compute_problem_flags
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from dashboard.integrations.cli.queues import _format_row

@@ -20,6 +20,7 @@ from brokers.alerts.channels.alertmanager.settings import Alertmanager
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.message import AlertedObject, Message
+from brokers.alerts.models import RESERVED_LABELS
 from brokers.core import clock
 from brokers.rabbitmq.endpoint import format_host_port
 
@@ -27,8 +28,6 @@ logger = logging.getLogger(__name__)
 
 REPEAT_MS = 60_000
 HOLDS_MS = 5 * REPEAT_MS
-# A rule can't set these, even on an alert that lacks them, because routes rely on what they mean.
-RESERVED_LABELS = frozenset({"alertname", "severity", "broker", "kind", "vhost", "object", "failure_group"})
 
 
 def send_to_alertmanager(settings: Alertmanager, message: Message, key: str) -> str:

@@ -10,7 +10,6 @@ from fnmatch import fnmatchcase
 from django.db.models import Exists, OuterRef, Q, Subquery, Value
 from django.db.models.functions import Coalesce
 
-from brokers.alerts.failure_text import find_scanned_group
 from brokers.core.clock import DAY_MS
 from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.core.severity import Severity
@@ -23,6 +22,7 @@ from brokers.findings.models import Source
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
+from brokers.messages.scans.group_rows import find_scanned_group
 from brokers.messages.scans.store import get_usable_scans
 from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.problems.detection.failures.source_queues import SourceQueueFinder
