@@ -44,7 +44,7 @@ class DashboardConfig(AppConfig):
             importlib.import_module("dashboard.core.config.json_logs").log_warnings_and_uncaught_exceptions()
         register_converter(IdConverter, "id")
         importlib.import_module("dashboard.celery")
-        importlib.import_module("brokers.problems.notifications.removal")
+        importlib.import_module("brokers.notifications.removal")
         for name, module in _FAILURE_SIGNALS.items():
             signal = getattr(importlib.import_module(module), name)
             signal.connect(partial(_receive_failure_signal, name), weak=False, dispatch_uid="failures")
@@ -68,4 +68,4 @@ def _run_job(module: str, running: RunningJob) -> None:
 
 def _receive_failure_signal(name: str, **arguments: object) -> None:
     """The import is deferred so that only the process that sends the signal loads its receiver."""
-    getattr(importlib.import_module("brokers.problems.incidents.scans"), f"on_{name}")(**arguments)
+    getattr(importlib.import_module("brokers.problems.scans"), f"on_{name}")(**arguments)

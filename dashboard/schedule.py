@@ -9,8 +9,8 @@ from functools import partial
 
 from brokers.jobs import QUEUE
 from brokers.jobs.periodic.task import DEFAULT_QUEUE, PeriodicTask
+from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.polling import DEFINITIONS_TASK, POLL_TASK
-from brokers.problems.notifications.schedule import DELIVER, TRACK
 
 # The path from a poll to a notification needs no task lease. Each broker and each notification has its own lease, and
 # the other steps are safe to run concurrently.
@@ -26,7 +26,7 @@ DISPATCH = PeriodicTask(
 POLL = PeriodicTask(
     name=POLL_TASK,
     label="Polling",
-    run="brokers.problems.tasks.poll",
+    run="brokers.tasks.poll",
     interval_s=None,
     limit_s=30,
     lease=False,
@@ -54,10 +54,10 @@ OUTAGE_ALERTS = PeriodicTask(
 NOTIFY = PeriodicTask(
     name="dashboard.notifying.tasks.notify",
     label="Notification creation",
-    run="brokers.problems.notifications.tasks.create_and_deliver_notifications",
+    run="brokers.notifications.tasks.create_and_deliver_notifications",
     interval_s=1,
-    needs_rows="brokers.problems.notifications.due_check.CANDIDATES",
-    is_due="brokers.problems.notifications.due_check.has_pending_notifications",
+    needs_rows="brokers.notifications.due_check.CANDIDATES",
+    is_due="brokers.notifications.due_check.has_pending_notifications",
     lease=False,
     cpu_share=0.05,
     queue=QUEUE,
@@ -134,14 +134,14 @@ TASKS = (
     PeriodicTask(
         name="dashboard.problems.tasks.check",
         label="Advice and permission checks",
-        run="brokers.problems.tasks.check",
+        run="brokers.tasks.check",
         interval_s=15,
         lease=False,
     ),
     PeriodicTask(
         name="dashboard.problems.tasks.check_urgent",
         label="Client checks",
-        run="brokers.problems.tasks.check_urgent",
+        run="brokers.tasks.check_urgent",
         interval_s=15,
         lease=False,
         threads=4,
@@ -324,7 +324,7 @@ TASKS = (
     _cleanup(
         name="dashboard.problems.tasks.delete_resolved",
         label="Problem cleanup",
-        run="brokers.problems.tasks.delete_resolved",
+        run="brokers.tasks.delete_resolved",
     ),
     _cleanup(
         name="dashboard.timeline.tasks.delete_old_changes",

@@ -12,8 +12,8 @@ import plotly
 from django.contrib.messages import constants as message_levels
 from django.core.exceptions import ImproperlyConfigured
 
-from brokers.alerts.address_guard import Network, parse_networks
 from brokers.core.outbound_proxy.config import OutboundProxy, configure_proxy
+from brokers.notifications.channels.address_guard import Network, parse_networks
 from dashboard.core.config import environment as env
 from dashboard.core.config.audit_destination import Destination, parse_destination
 from dashboard.core.config.data_folder import DATABASE, FILES_DIR, get_data_dir
@@ -113,12 +113,12 @@ CSRF_TRUSTED_ORIGINS = [
 ]
 CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 # The origin for absolute links, or empty if it is unknown. reverse() adds the base path.
-# Notifications use brokers.alerts.public_url instead.
+# Notifications use brokers.notifications.text.public_url instead.
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
-# See brokers.problems.notifications.changes.
+# See brokers.notifications.text.changes.
 RELATED_CHANGES_READER = "dashboard.timeline.queries.related.list_changes_for_notification"
-# See brokers.alerts.problems.
-PROBLEM_FLAGS_READER = "brokers.problems.detection.rule_flags.compute_problem_flags"
+# See brokers.alerts.values.problem_flags.
+PROBLEM_FLAGS_READER = "brokers.detection.rule_flags.compute_problem_flags"
 # See brokers.polling.extra_metrics.
 POLL_METRIC_SOURCES = ["brokers.messages.auto_scans.poll_metrics.SOURCE"]
 
@@ -149,7 +149,7 @@ INSTALLED_APPS = [
     "brokers.access",
     "brokers.access.reviews",
     "brokers.messages.auto_scans",
-    "brokers.findings.health",
+    "brokers.findings.expected",
     "brokers.findings",
     "brokers.alerts",
     "brokers.teams",

@@ -72,7 +72,7 @@ def _create_broker(name: str, queues: int):
 def _measure_evaluation(folder: str, queues: int, rules: int, polls: int, has_windows: bool) -> dict[str, float]:
     set_up_django(Path(folder), "WARNING")
     call_command("migrate", verbosity=0)
-    from brokers.alerts.evaluate import evaluate_rules
+    from brokers.alerts.evaluation.evaluate import evaluate_rules
     from brokers.alerts.models import Alert, Rule
     from brokers.metrics.series import store
     from brokers.metrics.series.codec import Snapshot, Table
@@ -123,8 +123,8 @@ def _measure_evaluation(folder: str, queues: int, rules: int, polls: int, has_wi
 def _measure_backtest(queues: int, days: int, cadence_ms: int) -> None:
     from benchmarks.support.synthetic import SyntheticQueues, generate_snapshots
     from brokers.alerts.backtest import run_backtest
-    from brokers.alerts.compiled_rule import compile_rule
-    from brokers.alerts.document import RuleDocument, document_to_rule
+    from brokers.alerts.rules.compiled_rule import compile_rule
+    from brokers.alerts.rules.document import RuleDocument, document_to_rule
     from brokers.metrics.series import store, upkeep
     from brokers.registry.slots import ObjectIndex
 

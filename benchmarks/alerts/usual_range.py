@@ -71,8 +71,8 @@ def _store_traffic(traffic: Traffic):
 def _backtest_rule(broker, fields: dict, weeks: int) -> list[tuple[int, float, str]]:
     """Return the queue, the minute and the metric of each alert."""
     from brokers.alerts.backtest import run_backtest
-    from brokers.alerts.compiled_rule import compile_rule
-    from brokers.alerts.document import RuleDocument, document_to_rule
+    from brokers.alerts.rules.compiled_rule import compile_rule
+    from brokers.alerts.rules.document import RuleDocument, document_to_rule
     from brokers.registry.slots import ObjectIndex
 
     directory = ObjectIndex(broker.pk)

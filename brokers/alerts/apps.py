@@ -24,7 +24,7 @@ class AlertsConfig(AppConfig):
         from brokers.metrics.series.signals import snapshot_stored  # noqa: PLC0415 - as above
 
         def on_snapshot_stored(*, broker_id: int, directory: ObjectIndex, **_: object) -> None:
-            from brokers.alerts.evaluate import evaluate_rules  # noqa: PLC0415 - only workers that poll need it
+            from brokers.alerts.evaluation.evaluate import evaluate_rules  # noqa: PLC0415 - only workers that poll need it
 
             # If the last evaluation is still running, the next one catches up on this snapshot.
             run_part(EVALUATION, broker_id, lambda: evaluate_rules(broker_id, directory), default=0, threads=1)

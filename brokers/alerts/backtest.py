@@ -11,17 +11,22 @@ from operator import or_
 import numpy as np
 from django.db.models import Q
 
-from brokers.alerts.absence import find_past_absences
-from brokers.alerts.aggregation import Aggregator
-from brokers.alerts.compiled_rule import STALENESS, CompiledRule
-from brokers.alerts.condition import Values
-from brokers.alerts.evaluate import evaluate_samples
+from brokers.alerts.evaluation.absence import find_past_absences
+from brokers.alerts.evaluation.aggregation import Aggregator
+from brokers.alerts.evaluation.condition import Values
+from brokers.alerts.evaluation.evaluate import evaluate_samples
+from brokers.alerts.evaluation.record import find_alert_object
+from brokers.alerts.evaluation.state_machine import (
+    ActiveAlerts,
+    AlertTransitions,
+    Slots,
+    Stage,
+    Times,
+    create_empty_state,
+)
 from brokers.alerts.models import OnMissing
-from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.record import find_alert_object
-from brokers.alerts.rule_values import RuleSampleReader, compute_ratios_to_usual_range
-from brokers.alerts.samples import MetricSamples
-from brokers.alerts.selection import (
+from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.rules.selection import (
     FOREVER_MS,
     RULE_SLOT,
     RemovedObjects,
@@ -30,7 +35,9 @@ from brokers.alerts.selection import (
     find_matching_object_ids,
     find_removed_objects,
 )
-from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, Times, create_empty_state
+from brokers.alerts.values.problem_flags import PROBLEMS
+from brokers.alerts.values.rule_values import RuleSampleReader, compute_ratios_to_usual_range
+from brokers.alerts.values.samples import MetricSamples
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.definition import Form

@@ -10,8 +10,8 @@ from django.db.models import Exists, OuterRef
 
 from brokers.alerts.models import Hold, Recipient, Rule
 from brokers.findings import faults
+from brokers.findings.codes import Code
 from brokers.findings.faults import BACKLOG, ProblemIdentity
-from brokers.findings.health.problem import Code
 from brokers.metrics.series.metrics import Kind
 
 # An effect can appear before its cause, because metrics are polled at different intervals. It can also outlast the

@@ -90,7 +90,7 @@ class Rule(SelectsNames):
     # The channels to notify when a critical alert stays unacknowledged.
     escalate_to = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
     escalate_after_ms = models.BigIntegerField(default=DEFAULT_ESCALATE_AFTER_MS, db_default=DEFAULT_ESCALATE_AFTER_MS)
-    # See `brokers.alerts.recurring`.
+    # See `brokers.notifications.routing.recurring`.
     mute_recurring = models.BooleanField(default=True, db_default=True)
     # Created by an operator. Operators can edit only these rules, and `rules apply --prune` keeps them.
     self_service = models.BooleanField(default=False, db_default=False)
@@ -327,7 +327,7 @@ class Notification(models.Model):
     group = models.TextField(blank=True, default="", db_default="")
     team_id = models.BigIntegerField(default=0, db_default=0)
     kind = models.CharField(max_length=10, choices=Kind.choices)
-    # A serialized `brokers.alerts.message.Message`.
+    # A serialized `brokers.notifications.message.Message`.
     message = models.JSONField()
     created_ms = models.BigIntegerField(db_index=True)
     outcome = models.CharField(max_length=10, choices=Outcome.choices, default=Outcome.DUE)
@@ -409,7 +409,7 @@ class Recipient(models.Model):
     sent_ms = models.BigIntegerField(null=True)
     # The incidents that the notifications opened in a service such as PagerDuty.
     incidents = models.JSONField(default=list, blank=True)
-    # The labels of the first notification. See `brokers.problems.notifications.labels`.
+    # The labels of the first notification. See `brokers.notifications.routing.labels`.
     labels = models.JSONField(default=dict, blank=True, db_default=models.Value({}, models.JSONField()))
     # When the problem ended, and when the resolution was queued.
     ended_ms = models.BigIntegerField(null=True)

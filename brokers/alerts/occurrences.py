@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from brokers.alerts.models import Alert, Rule
-from brokers.alerts.selection import RULE_SLOT
+from brokers.alerts.rules.selection import RULE_SLOT
 from brokers.core.severity import RANKS
 from brokers.findings.faults import ProblemIdentity, get_problem_code_for_alert_rule
 from brokers.findings.models import Occurrence, Source

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.db.models import F
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended

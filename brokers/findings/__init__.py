@@ -1,1 +1,1 @@
-"""What alerts and problems share: the `health` analysis, a fault's identity, and stored findings and occurrences."""
+"""The stored findings and occurrences that detection, alerts and problems share, and a fault's identity."""

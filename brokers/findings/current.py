@@ -9,10 +9,10 @@ from functools import cached_property
 from brokers.core.severity import Severity
 from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.events import drop_closed_events
-from brokers.findings.expectations import apply_expectations
+from brokers.findings.expected.cache import load_expectations
+from brokers.findings.expected.matching import apply_expectations
+from brokers.findings.expected.models import Target
 from brokers.findings.finding import Finding
-from brokers.findings.health.expectations import load_expectations
-from brokers.findings.health.models import Target
 from brokers.findings.models import POLL_RECORD, DetectorRecord
 from brokers.findings.storage import create_revision, load_findings
 

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from brokers.findings.health.loss_evidence import ClusterHistory
 from brokers.jobs.periodic.parts import run_part
 from brokers.metrics.counters.statistics_interval import Floats
 from brokers.metrics.exits import frames as polls
@@ -22,6 +21,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.reduced_snapshots import TOTAL
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, KnownObject
+from brokers.status.loss_evidence import ClusterHistory
 
 ENDINGS_PART = "Check for deletions and purges"
 # Starts the ending of a problem that a worse one replaced.

@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from brokers.findings.health.problem import Code
+from brokers.findings.codes import Code
 from brokers.rabbitmq.dead_letters.routes import Reason
 
 BACKLOG = "backlog"

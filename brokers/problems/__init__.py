@@ -1,1 +1,1 @@
-"""Runs the detectors, joins their findings with alerts into problems, and notifies about them."""
+"""Merges findings and alerts into problems, and groups the problems that share a cause into incidents."""

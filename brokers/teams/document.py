@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document_fields import (
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.alerts.rules.document_fields import (
     ChannelNames,
     EscalateAfter,
     EscalateTo,
@@ -18,7 +19,6 @@ from brokers.alerts.document_fields import (
     WorkQueuesOnly,
     move_listed_patterns,
 )
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
 from brokers.core.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.selection import NameSelection

@@ -8,8 +8,8 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document_fields import Line
 from brokers.alerts.models import NAME_LENGTH
+from brokers.alerts.rules.document_fields import Line
 from brokers.core.units.quantities import parse_quantity
 
 # An entry covers every occurrence, so it would hide the next outage too.

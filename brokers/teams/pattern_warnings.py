@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
 from brokers.core.units.patterns import explain_pattern_mistake
+from brokers.findings.codes import Code
+from brokers.findings.expected.models import Expectation
 from brokers.findings.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
-from brokers.findings.health.models import Expectation
-from brokers.findings.health.problem import Code
 from brokers.findings.models import Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck

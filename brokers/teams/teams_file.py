@@ -8,7 +8,7 @@ from typing import Any
 
 from django.db import transaction
 
-from brokers.alerts.rules_file import FileDifference, compare_documents, dump_documents, read_documents
+from brokers.alerts.files.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.registry.pattern_check import PatternCheck
 from brokers.teams import storage
 from brokers.teams.document import TeamDocument, dump_team_document, team_to_document

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django import template
 
-from brokers.alerts.channels.services import has_problem_notifications
+from brokers.notifications.channels.services import has_problem_notifications
 from dashboard.accounts.rights import get_request_rights
 
 register = template.Library()

@@ -12,9 +12,9 @@ from contextlib import closing, suppress
 
 from django.conf import settings
 
-from brokers.alerts.channels import outgoing
-from brokers.alerts.channels.base import DeliveryError
 from brokers.core import clock
+from brokers.notifications.channels import outgoing
+from brokers.notifications.channels.base import DeliveryError
 from brokers.rabbitmq.http.deadline_sockets import CALL
 from dashboard.audit_log.tls import CERT_FILE, KEY_FILE, build_forwarding_tls_context
 from dashboard.core.config.audit_destination import Destination

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from django.conf import settings
 
-from brokers.alerts.channels import outgoing
-from brokers.alerts.channels.base import DeliveryError
+from brokers.notifications.channels import outgoing
+from brokers.notifications.channels.base import DeliveryError
 from brokers.rabbitmq.http.tls import load_client_certificate
 
 CA_FILE, CERT_FILE, KEY_FILE = (f"WARREN_AUDIT_FORWARD_{name}_FILE" for name in ("CA", "CERT", "KEY"))

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from django.conf import settings
 
-from brokers.alerts.channels import outgoing
-from brokers.alerts.channels.base import DeliveryError
+from brokers.notifications.channels import outgoing
+from brokers.notifications.channels.base import DeliveryError
 from dashboard.audit_log.syslog import check_connection, send_frames
 from dashboard.audit_log.syslog_format import build_frames
 from dashboard.audit_log.tls import CA_FILE, build_forwarding_tls_context

@@ -13,7 +13,7 @@ from dataclasses import replace
 from django.db import IntegrityError, transaction
 from django.http import Http404
 
-from brokers.alerts.rules_file import FileDifference
+from brokers.alerts.files.rules_file import FileDifference
 from brokers.core.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.charts.plots.chart_url import MOST_SERIES, MOST_TOPS, ChartUrl

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from brokers.findings.health.nodes import AT_THE_LIMIT, NEAR
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.top import By
 from brokers.registry.selection import NameSelection
+from brokers.status.nodes import AT_THE_LIMIT, NEAR
 from dashboard.charts.plots.chart_url import MOST_SERIES, ChartUrl, TopRanking
 from dashboard.charts.plots.limits import NO_LIMITS, Limits
 from dashboard.dashboards.models import Area, Dashboard, Panel, ProblemFilter

@@ -7,7 +7,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from brokers.alerts.document_fields import Duration, Line, WorkQueuesOnly, move_listed_patterns
+from brokers.alerts.rules.document_fields import Duration, Line, WorkQueuesOnly, move_listed_patterns
 from brokers.core.units.numbers import format_number
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.top import By

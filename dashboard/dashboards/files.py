@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import parse_qs
 
-from brokers.alerts.rules_file import FileDifference, compare_documents, dump_documents, read_documents
+from brokers.alerts.files.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.core.units.durations import LONGEST_S, format_rule_duration
 from brokers.core.units.patterns import explain_pattern_mistake
 from brokers.metrics.series.metrics import Kind

@@ -7,8 +7,8 @@ from typing import Any
 
 from django import forms
 
-from brokers.alerts.document_fields import validate_single_line
-from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
+from brokers.alerts.files.rules_file import LARGEST, RulesFileError, decode_file
+from brokers.alerts.rules.document_fields import validate_single_line
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import PROSE, Checkbox, Choice, Text
 from dashboard.dashboards.files import parse_panel_chart, read_dashboards

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from brokers.alerts.rules_file import FileDifference
+from brokers.alerts.files.rules_file import FileDifference
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.dashboards.document import DashboardDocument, PanelDocument
 from dashboard.dashboards.models import AREAS

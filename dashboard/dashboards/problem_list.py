@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.problem import Problem, ProblemStatus
 from dashboard.charts.plots.chart_url import TopRanking
 from dashboard.charts.queries.list_candidates import find_candidates
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS

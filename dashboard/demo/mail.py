@@ -10,8 +10,8 @@ import threading
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from typing import Final
 
-from brokers.alerts.channels import services
 from brokers.alerts.models import Channel
+from brokers.notifications.channels import services
 from dashboard.demo.seed import ESCALATION_CHANNEL, FALLBACK_CHANNEL, TEAMS
 
 _CHANNELS: Final = (*(channel for channel, _, _ in TEAMS.values()), ESCALATION_CHANNEL, FALLBACK_CHANNEL)

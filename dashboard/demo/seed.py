@@ -9,9 +9,9 @@ from django.db import transaction
 
 from brokers.access.usage.models import UsageState
 from brokers.access.usage.settings import enable_listener
-from brokers.alerts import rule_import
-from brokers.alerts.document import RuleDocument
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.files import rule_import
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.document import RuleDocument
 from brokers.core import clock
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from django.core.management.base import CommandError
 
-from brokers.alerts.rules_file import RulesFileError
+from brokers.alerts.files.rules_file import RulesFileError
 from dashboard.accounts.audit import ActionRefusedError
 
 

@@ -10,14 +10,14 @@ from django import forms
 
 from brokers.core import clock
 from brokers.core.severity import Severity
-from brokers.findings.expectations import can_be_declared, can_recur, recurs_by_default
+from brokers.findings.codes import Code
+from brokers.findings.expected.levels import format_level, suggest_upper_level
+from brokers.findings.expected.matching import can_be_declared, can_recur, recurs_by_default
 from brokers.findings.finding import Finding
-from brokers.findings.health.problem import Code
-from brokers.findings.health.text.work import WORK_LABELS
-from brokers.findings.levels import format_level, suggest_upper_level
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker
+from brokers.status.text.work import WORK_LABELS
 from brokers.teams.document import check_work_interval, normalize_work_interval
 from brokers.teams.expected import OUTAGES
 from dashboard.accounts.audit import Actor

@@ -7,7 +7,7 @@ from typing import Any
 
 from brokers.alerts.silences import SilenceError
 from brokers.core.severity import Severity
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.forms.silence_period import CUSTOM, FOR_A_TIME, UNTIL_WORSE, WEEKLY, SilencePeriodForm
 from dashboard.core.forms import fields

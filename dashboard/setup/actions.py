@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from django.conf import settings
 
-from brokers.alerts.public_url import load_link_origin, store_link_origin
 from brokers.core import clock
+from brokers.notifications.text.public_url import load_link_origin, store_link_origin
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role

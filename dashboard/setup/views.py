@@ -10,7 +10,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.alerts.public_url import build_notification_link
+from brokers.notifications.text.public_url import build_notification_link
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_global_admin
 from dashboard.accounts.rights import get_request_rights

@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping, Sequence
 from django.db import IntegrityError, transaction
 from django.http import Http404
 
-from brokers.alerts import rule_import
-from brokers.alerts.rules_file import FileDifference
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.rules_file import FileDifference
 from brokers.core import clock
 from brokers.core.units.plurals import pluralize
-from brokers.problems.detection.expectations.declared import apply_team_expectations
+from brokers.detection.expectations.declared import apply_team_expectations
 from brokers.registry.models import Broker
 from brokers.teams import storage, teams_file
 from brokers.teams.document import TeamDocument, dump_team_document, team_to_document

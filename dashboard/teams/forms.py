@@ -9,8 +9,8 @@ import pydantic
 from django import forms
 from django.http import QueryDict
 
+from brokers.alerts.files.rules_file import get_field_errors
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS
-from brokers.alerts.rules_file import get_field_errors
 from brokers.teams.document import (
     PatternDocument,
     TeamDocument,

@@ -18,8 +18,8 @@ django.setup()
 
 from django.db.backends.signals import connection_created  # noqa: E402 - settings come first
 
-from brokers.alerts import delivery  # noqa: E402 - as above
-from brokers.problems.notifications.compose import create_due_notifications  # noqa: E402 - as above
+from brokers.notifications import delivery  # noqa: E402 - as above
+from brokers.notifications.compose import create_due_notifications  # noqa: E402 - as above
 
 
 def main(kills: int) -> None:

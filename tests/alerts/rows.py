@@ -6,8 +6,8 @@ import secrets
 from collections.abc import Mapping
 from typing import Any
 
-from brokers.alerts.channels import services
 from brokers.alerts.models import Alert, AlertPhase, Channel, Notification, Recipient, Rule
+from brokers.notifications.channels import services
 from brokers.registry.models import Broker
 
 # A fixed time in the past, for tests that control the clock.

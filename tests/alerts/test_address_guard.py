@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts.address_guard import explain_why_address_is_blocked, parse_networks
+from brokers.notifications.channels.address_guard import explain_why_address_is_blocked, parse_networks
 from tests.support.cases import all_cases
 
 NOT_PUBLIC = """

@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 import requests
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels import services
-from brokers.alerts.delivery import send_due_notifications, send_test
 from brokers.alerts.models import Alert, Channel, Notification, Recipient, Rule
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels import services
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_due_notifications, send_test
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver

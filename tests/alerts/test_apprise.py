@@ -11,18 +11,18 @@ import msgspec
 import pytest
 import requests
 
-from brokers.alerts.channels import services
-from brokers.alerts.channels.apprise import transport
-from brokers.alerts.channels.apprise.services import SERVICES, get_service_scheme
-from brokers.alerts.channels.apprise.settings import Service
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.form import FormError
-from brokers.alerts.delivery import attempt_delivery, send_due_notifications
-from brokers.alerts.message import Message
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.clock import now_ms
 from brokers.findings.models import SystemProblem
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels import services
+from brokers.notifications.channels.apprise import transport
+from brokers.notifications.channels.apprise.services import SERVICES, get_service_scheme
+from brokers.notifications.channels.apprise.settings import Service
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.form import FormError
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import attempt_delivery, send_due_notifications
+from brokers.notifications.message import Message
 from brokers.registry.models import Broker
 from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook

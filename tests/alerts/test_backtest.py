@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from brokers.alerts.backtest import load_backtest_objects, run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
-from brokers.alerts.selection import RuleScope
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.selection import RuleScope
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import ObjectIndex
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll

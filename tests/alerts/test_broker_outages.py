@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from brokers.alerts import broker_outages
 from brokers.alerts.due_check import list_unresponsive_broker_ids
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
+from brokers.alerts.values import broker_outages
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.registry.models import Broker
 from tests.alerts.histories import START, declare, list_changes, make_rule, poll

@@ -11,7 +11,7 @@ import pika
 import pytest
 from pika.exceptions import AMQPError, UnroutableError
 
-from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import scale_timeout, wait_until

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts.document import document_to_rule
 from brokers.alerts.models import Alert
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.document import document_to_rule
 from tests.apps.scorecard.catalog import WORKLOADS
 from tests.apps.scorecard.playback import play_recording
 from tests.apps.scorecard.recording import RECORDINGS, load_recording

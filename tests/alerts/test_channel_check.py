@@ -6,10 +6,10 @@ import re
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels.apprise import check
 from brokers.alerts.models import Channel, Notification
 from brokers.core.outbound_proxy.config import configure_proxy
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.channels.apprise import check
 from dashboard.accounts.models import Role
 from tests.alerts.receivers import http_receiver, mail_receiver
 from tests.shell.api.conftest import make_api_client

@@ -13,14 +13,14 @@ from msgspec.structs import replace
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels import services
-from brokers.alerts.channels.alertmanager.transport import build_alerts
-from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.webhook.template import render_body
-from brokers.alerts.delivery import attempt_delivery, send_due_notifications, send_test
-from brokers.alerts.message import Message
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels import services
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.form import FormError
+from brokers.notifications.channels.webhook.template import render_body
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import attempt_delivery, send_due_notifications, send_test
+from brokers.notifications.message import Message
 from brokers.teams.models import Team
 from tests.alerts.receivers import Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import make_alerts, make_rule, make_webhook

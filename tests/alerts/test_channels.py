@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels import outgoing, services
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.delivery import attempt_delivery
-from brokers.alerts.message import AlertedObject, Message
 from brokers.alerts.models import Channel
+from brokers.notifications.channels import outgoing, services
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.form import FormError
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.delivery import attempt_delivery
+from brokers.notifications.message import AlertedObject, Message
 from tests.alerts.receivers import http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, make_rule, make_webhook
 from tests.support.cases import all_cases

@@ -10,19 +10,19 @@ import pytest
 from django.db import connections
 
 from brokers.alerts import silences
-from brokers.alerts.channels.alertmanager.transport import build_alerts
-from brokers.alerts.channels.apprise.services import list_incident_keys
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.links import get_alerts_url
-from brokers.alerts.message import deserialize_notification
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule, Silence
-from brokers.alerts.rule_storage import save_rule
+from brokers.alerts.rules.rule_storage import save_rule
 from brokers.core.clock import now_ms
 from brokers.core.text import formats
 from brokers.core.units.patterns import escape_glob
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.notifications.compose import create_due_notifications
-from brokers.problems.notifications.due_check import has_pending_notifications
+from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.channels.apprise.services import list_incident_keys
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.due_check import has_pending_notifications
+from brokers.notifications.message import deserialize_notification
+from brokers.problems.links import get_alerts_url
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection

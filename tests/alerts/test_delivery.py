@@ -11,19 +11,19 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels import services
-from brokers.alerts.delivery import (
+from brokers.alerts.models import Attempt, Channel, Notification
+from brokers.core.clock import now_ms
+from brokers.notifications.channels import services
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import (
     DeliveryThreads,
     compute_backoff_ms,
     get_due_notifications,
     send_due_notifications,
     send_test,
 )
-from brokers.alerts.message import Message, deserialize_notification, serialize_notification
-from brokers.alerts.models import Attempt, Channel, Notification
-from brokers.core.clock import now_ms
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.message import Message, deserialize_notification, serialize_notification
 from tests.alerts.receivers import Mailbox, Receiver, http_receiver, mail_receiver, status
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker

@@ -8,14 +8,19 @@ from unittest.mock import Mock
 
 import pytest
 
-from brokers.alerts import delivery
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.channels.services import requeue_undelivered_alerts
-from brokers.alerts.delivery import FIRST_WAIT_MS, GIVEN_UP_AFTER_MS, get_due_notifications, send_due_notifications
-from brokers.alerts.message import AlertedObject, Message, serialize_notification
 from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient
 from brokers.core import leases
+from brokers.notifications import delivery
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import requeue_undelivered_alerts
+from brokers.notifications.delivery import (
+    FIRST_WAIT_MS,
+    GIVEN_UP_AFTER_MS,
+    get_due_notifications,
+    send_due_notifications,
+)
+from brokers.notifications.message import AlertedObject, Message, serialize_notification
 from tests.alerts.rows import NOW, make_alerts, make_recipient, make_rule, make_webhook
 from tests.support.builders import make_broker
 

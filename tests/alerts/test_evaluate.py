@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts import rule_storage, silences
+from brokers.alerts import silences
 from brokers.alerts.backtest import run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.current_values import refresh_alert_values
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Rule, Silence, Watch
-from brokers.alerts.selection import RuleMatchCache, RuleScope, find_matching_object_ids
+from brokers.alerts.rules import rule_storage
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.selection import RuleMatchCache, RuleScope, find_matching_object_ids
+from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from brokers.alerts.channels import services
 from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.findings.models import SystemProblem
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels import services
+from brokers.notifications.compose import create_due_notifications
 from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
 from brokers.core.clock import now_ms
+from brokers.notifications.channels.address_guard import parse_networks
 from brokers.polling.models import PollState
 from dashboard.problems.system.heartbeat import beat
 from dashboard.problems.system.stalls import POLL_LATE_MS

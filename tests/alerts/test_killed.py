@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from django.db import connection
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Alert, Notification
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_due_notifications
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker

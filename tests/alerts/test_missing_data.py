@@ -6,9 +6,9 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.alerts.document import RuleDocument
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Watch
+from brokers.alerts.rules.document import RuleDocument
 from brokers.alerts.text import words
 from brokers.core.by_broker import clear_broker_caches
 from brokers.metrics.series.metrics import Kind

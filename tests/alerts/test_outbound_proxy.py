@@ -8,16 +8,16 @@ from ipaddress import ip_address
 import pytest
 from apprise.plugins.pushover import NotifyPushover
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.channels.alertmanager.settings import Alertmanager
-from brokers.alerts.channels.alertmanager.transport import send_to_alertmanager
-from brokers.alerts.channels.apprise import transport
-from brokers.alerts.channels.apprise.settings import Service
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.webhook.settings import Webhook
-from brokers.alerts.channels.webhook.transport import send_webhook
-from brokers.alerts.message import Message
 from brokers.core.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.channels.alertmanager.settings import Alertmanager
+from brokers.notifications.channels.alertmanager.transport import send_to_alertmanager
+from brokers.notifications.channels.apprise import transport
+from brokers.notifications.channels.apprise.settings import Service
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.webhook.settings import Webhook
+from brokers.notifications.channels.webhook.transport import send_webhook
+from brokers.notifications.message import Message
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import deadline_sockets
 from brokers.rabbitmq.http.client import Client, get_token_cache

@@ -12,7 +12,7 @@ from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
 from brokers.alerts.models import Alert, Channel, Notification, Recipient
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, list_notifications
 from tests.install.backup.conftest import use_database
 

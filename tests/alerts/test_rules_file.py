@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.alerts import rule_import
-from brokers.alerts.document import document_to_rule, rule_to_document
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.rules_file import RulesFileError, dump_rules, read_rules
 from brokers.alerts.models import Alert, Channel, Rule
-from brokers.alerts.rule_warnings import list_rule_warnings
-from brokers.alerts.rules_file import RulesFileError, dump_rules, read_rules
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.document import document_to_rule, rule_to_document
+from brokers.alerts.rules.warnings import list_rule_warnings
 from tests.alerts.rows import make_rule
 from tests.support.cases import all_cases
 

@@ -12,11 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from brokers.alerts.channels.apprise.services import SERVICES, get_service_scheme
-from brokers.alerts.channels.apprise.settings import Service
-from brokers.alerts.channels.apprise.transport import send_with_apprise
-from brokers.alerts.message import AlertedObject, Message
-from brokers.alerts.shortening import iter_shorter_texts
+from brokers.notifications.channels.apprise.services import SERVICES, get_service_scheme
+from brokers.notifications.channels.apprise.settings import Service
+from brokers.notifications.channels.apprise.transport import send_with_apprise
+from brokers.notifications.message import AlertedObject, Message
+from brokers.notifications.text.shortening import iter_shorter_texts
 from tests.alerts.receivers import Receiver, status
 from tests.alerts.test_apprise import ADDRESSES
 from tests.alerts.test_channel_formats import service  # noqa: F401 - a fixture

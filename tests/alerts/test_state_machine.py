@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.alerts.condition import Condition
-from brokers.alerts.state_machine import ActiveAlerts, Stage, advance_alert_states, create_empty_state
+from brokers.alerts.evaluation.condition import Condition
+from brokers.alerts.evaluation.state_machine import ActiveAlerts, Stage, advance_alert_states, create_empty_state
 from brokers.metrics.consumer_states.state import ConsumerState
 from tests.brokers.metrics.states.playing import simulate_states
 from tests.support.simulated.statistics import TrafficPhase

@@ -10,16 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.alerts.backtest import load_backtest_objects, read_aggregate_history, run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.current_values import refresh_alert_values
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
+from brokers.alerts.evaluation.moving_average import MovingAverage
 from brokers.alerts.models import Alert, Watch
-from brokers.alerts.moving_average import MovingAverage
+from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.text import words
+from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core.by_broker import clear_broker_caches
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.broker_problems import load_broker_problems
-from brokers.problems.incidents.wording import describe_problem
+from brokers.problems.broker_problems import load_broker_problems
+from brokers.problems.wording import describe_problem
 from brokers.registry import slots
 from brokers.registry.selection import NameSelection
 from dashboard.alerts.queries.firing import format_current_alert_values

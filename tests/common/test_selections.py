@@ -9,8 +9,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from brokers.alerts.document import RuleDocument, document_to_rule, rule_to_document
 from brokers.alerts.models import Silence
+from brokers.alerts.rules.document import RuleDocument, document_to_rule, rule_to_document
 from brokers.alerts.silences import BrokerSilences
 from brokers.core import clock
 from brokers.core.units.patterns import filter_names

@@ -12,7 +12,7 @@ from django.test import Client
 
 from brokers.alerts.backtest import load_backtest_objects
 from brokers.alerts.models import Silence
-from brokers.alerts.selection import RuleScope
+from brokers.alerts.rules.selection import RuleScope
 from brokers.alerts.tasks import tidy
 from brokers.core.clock import DAY_MS, now, now_ms
 from brokers.core.large_tables import iter_in_pages, list_distinct_values

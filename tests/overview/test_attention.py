@@ -12,21 +12,21 @@ from hypothesis import strategies as st
 
 from brokers.core.clock import now_ms
 from brokers.core.severity import Severity
+from brokers.detection.analysis.snapshot import HealthAnalysis
+from brokers.detection.detector import Context
+from brokers.detection.registry import get_detectors
 from brokers.findings.finding import Finding
-from brokers.findings.health.analysis import HealthAnalysis
-from brokers.findings.health.nodes import FIGURES, NodeHealth
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.fetching.capability_cache import describe_disabled_plugin
 from brokers.polling.models import PollState
 from brokers.polling.state import Condition
-from brokers.problems.detection.detector import Context
-from brokers.problems.detection.registry import get_detectors
-from brokers.problems.incidents.missing_data import find_missing_data
+from brokers.problems.missing_data import find_missing_data
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.registry.unreachable_address import UnreachableAddress
+from brokers.status.nodes import FIGURES, NodeHealth
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.queries.open_problems import list_open_problems
@@ -232,7 +232,7 @@ figures = st.one_of(st.just(float("nan")), st.integers(0, 2**50).map(float))
 def test_node_findings_are_unique_and_readable(nodes: list[NodeHealth]) -> None:
     context = Context(Broker(pk=1), LatestSnapshot.without_metrics(1, 0), 0)
     detectors = [get_detectors()[name] for name in ("node_down", "partition", "memory", "disk", "node_limits")]
-    with patch("brokers.problems.detection.analyzed.analyze_snapshot", return_value=HealthAnalysis(nodes=tuple(nodes))):
+    with patch("brokers.detection.analysis.findings.analyze_snapshot", return_value=HealthAnalysis(nodes=tuple(nodes))):
         found = [finding for detector in detectors for finding in detector.detect(context).findings]
     assert len({need.get_identity(1) for need in found}) == len(found)
     assert all(need.title and "nan" not in need.detail for need in found)
@@ -260,9 +260,7 @@ def test_notice_names_the_node_used_as_a_fallback() -> None:
 
 def test_notice_explains_how_to_enable_a_plugin() -> None:
     reason = describe_disabled_plugin("rabbit@rabbit-1", "http://rabbit-1:15672")
-    with patch(
-        "brokers.problems.detection.detectors.metric_access.explain_unusable_prometheus", return_value=f"{reason}."
-    ):
+    with patch("brokers.detection.detectors.metric_access.explain_unusable_prometheus", return_value=f"{reason}."):
         (found,) = list_notices(store_nodes(make_node()))
     assert (found.severity, found.command) == (Severity.NOTICE, "rabbitmq-plugins enable rabbitmq_prometheus")
     assert found.detail.endswith("disabled on rabbit@rabbit-1. On every node, run:")

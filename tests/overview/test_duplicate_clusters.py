@@ -8,13 +8,13 @@ import time
 
 import pytest
 
-from brokers.findings.health.duplicate_clusters import Cluster, is_same_cluster
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.fetching.capability_cache import CachedCapabilities, encode_capabilities
 from brokers.polling.models import PollState
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.registry.models import Broker
+from brokers.status.duplicate_clusters import Cluster, is_same_cluster
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from tests.overview.support import fleet

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.message import Message, deserialize_notification
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Notification
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.message import Message, deserialize_notification
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.teams.models import Team
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems

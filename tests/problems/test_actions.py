@@ -8,14 +8,14 @@ from html import unescape
 import pytest
 from django.test import Client
 
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.links import get_problem_url
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase, Channel, Silence
 from brokers.alerts.silences import is_alert_matched_by_silence
 from brokers.core.clock import now_ms
 from brokers.findings.faults import ProblemIdentity
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.compose import create_due_notifications
+from brokers.problems.links import get_problem_url
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.problems.queries.filters import LISTED_SINGLY

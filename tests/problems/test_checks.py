@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
+from brokers import tasks
 from brokers.core.clock import now_ms
 from brokers.core.severity import Severity
+from brokers.detection.background import EVERY_MS, LONGEST_REST_MS, list_due_records, run_due_detector
+from brokers.detection.detector import Result, Schedule
+from brokers.detection.registry import get_detectors, list_detectors
 from brokers.findings.current import get_current_findings
 from brokers.findings.faults import get_problem_code_for_alert_rule
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Source
-from brokers.problems import tasks
-from brokers.problems.detection.background import EVERY_MS, LONGEST_REST_MS, list_due_records, run_due_detector
-from brokers.problems.detection.detector import Result, Schedule
-from brokers.problems.detection.registry import get_detectors, list_detectors
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import Role
@@ -87,7 +87,7 @@ def test_known_problems_stay_listed_if_rechecking_fails() -> None:
 
 
 def test_storage_limit_never_resolves_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("brokers.problems.detection.runner.MOST_STORED", 1)
+    monkeypatch.setattr("brokers.detection.runner.MOST_STORED", 1)
     broker = store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
     store_findings(broker, "advice", make_advice("a", "old"))
     store_findings(broker, "advice", *(make_advice("a", name) for name in ("new", "omitted", "old")))

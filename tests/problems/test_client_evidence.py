@@ -7,10 +7,10 @@ import math
 import numpy as np
 
 from brokers.access.usage.events import parse_consumer_timeout
-from brokers.problems.detection.clients.drop_causes import match_publishers
-from brokers.problems.detection.clients.drop_counts import Traffic, attribute_drops
-from brokers.problems.detection.clients.requeues import METRICS, find_requeue
-from brokers.problems.detection.detectors.limits.growth import Reading, add_reading, find_steady_growth
+from brokers.detection.clients.drop_causes import match_publishers
+from brokers.detection.clients.drop_counts import Traffic, attribute_drops
+from brokers.detection.clients.requeues import METRICS, find_requeue
+from brokers.detection.detectors.limits.growth import Reading, add_reading, find_steady_growth
 
 
 def test_a_vhosts_drops_are_attributed_only_with_evidence():

@@ -8,13 +8,13 @@ import time
 import pika
 import pytest
 
+from brokers import tasks
 from brokers.core.clock import now_ms
+from brokers.detection.clients.drop_causes import Routing, read_publishers
+from brokers.detection.clients.reading import get_api
 from brokers.findings.models import DetectorRecord, Occurrence, Source
 from brokers.metrics.series.metrics import Kind
-from brokers.problems import tasks
-from brokers.problems.detection.clients.drop_causes import Routing, read_publishers
-from brokers.problems.detection.clients.reading import get_api
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
 from brokers.timeline.models import ObservedChange
 from dashboard.accounts.models import Role

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from brokers.detection.detectors import confirms
 from brokers.polling.models import PollState
 from brokers.polling.responses.channels import Publisher, Publishers, encode_publishers
-from brokers.problems.detection.detectors import confirms
 from tests.problems.loss.support import ScriptedBroker
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]

@@ -7,17 +7,17 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 from msgspec.structs import replace
 
+from brokers import tasks as problem_tasks
 from brokers.core.by_broker import clear_broker_caches
 from brokers.core.severity import Severity
+from brokers.detection import detectors
+from brokers.detection.registry import get_detectors
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Occurrence
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.outcome import PollOutcome
-from brokers.problems import tasks as problem_tasks
-from brokers.problems.detection import detectors
-from brokers.problems.detection.registry import get_detectors
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
@@ -34,7 +34,7 @@ pytestmark = pytest.mark.django_db
 HEALTHY = snapshot_queue("/", "orders", ready=0, unacked=0, consumers=1)
 DROPS = Finding(code="unroutable", kind="exchange", vhost="/", name="orders", severity=Severity.WARNING, title="Drops")
 MODULE = """
-from brokers.problems.detection.detector import Detector, Result
+from brokers.detection.detector import Detector, Result
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 
@@ -134,7 +134,7 @@ def test_upgrade_neither_resolves_nor_repeats_problems_whose_detectors_have_not_
 
     DetectorRecord.objects.all().delete()  # Older releases store only occurrences.
     with monkeypatch.context() as patch:
-        patch.setattr("brokers.findings.health.queues.group_queues_by_consumer_problem", crash)
+        patch.setattr("brokers.detection.analysis.queue_groups.group_queues_by_consumer_problem", crash)
         assert cluster.run(260, 130) == {}
     assert cluster.run(260, 130) == {}
     assert get_problem_statuses() == {"No consumers on pay.a": "acknowledged", "Drops on orders": "acknowledged"}

@@ -9,10 +9,10 @@ import pytest
 from celery import current_app
 from django.utils.module_loading import import_string
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.delivery import courier
 from brokers.findings.system import list_system_problems
 from brokers.jobs.periodic import runner, watchdog
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.delivery import courier
 from brokers.polling.models import PollState
 from dashboard import schedule
 from tests.alerts.receivers import http_receiver

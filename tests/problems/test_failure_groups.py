@@ -10,13 +10,10 @@ import pika
 import pytest
 from django.apps import apps
 
-from brokers.alerts.channels.alertmanager.transport import build_alerts
-from brokers.alerts.delivery import send_due_notifications
-from brokers.alerts.links import get_problem_url
-from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Attempt, Channel, Notification
 from brokers.core.clock import DAY_MS, now_ms
 from brokers.core.text.queue_links import get_failure_group_url
+from brokers.detection.registry import get_detectors
 from brokers.findings.models import Occurrence
 from brokers.messages.auto_scans import safety
 from brokers.messages.auto_scans.collecting import checks
@@ -25,10 +22,13 @@ from brokers.messages.models import FailureGroup, Scan, ScanBaseline
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.follow_up import check_replay
 from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan
-from brokers.problems.detection.registry import get_detectors
-from brokers.problems.incidents.scans import sync_failure_problems
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_due_notifications
+from brokers.notifications.message import deserialize_notification
+from brokers.problems.links import get_problem_url
+from brokers.problems.scans import sync_failure_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.models import AuditEntry, Role

@@ -6,8 +6,8 @@ import pytest
 
 from brokers.findings.models import Occurrence, Source
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
-from brokers.problems.incidents.grouping import assign_incidents
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.grouping import assign_incidents
+from brokers.problems.problem import Problem, ProblemStatus
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from tests.problems.notifications.scene import build_finding

@@ -8,7 +8,7 @@ import pytest
 from django.test import Client
 
 from brokers.core.clock import now_ms
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.problems.queries.open_problems import list_open_problems

@@ -3,10 +3,10 @@
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.detection.advice.consumers import fit_advice_to_evidence
 from brokers.findings.models import Occurrence
-from brokers.problems.detection.consumer_advice import fit_advice_to_evidence
-from brokers.problems.incidents.problem import Problem
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.problem import Problem
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import Role
 from dashboard.timeline.queries import list_related_changes

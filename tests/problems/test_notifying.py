@@ -6,15 +6,15 @@ import re
 
 import pytest
 
-from brokers.alerts.channels.alertmanager.transport import build_alerts
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
+from brokers.notifications.channels.alertmanager.transport import build_alerts
+from brokers.notifications.compose import create_due_notifications
 from brokers.polling.models import BrokerEvent
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.models import AuditEntry

@@ -9,14 +9,14 @@ from django.template.loader import render_to_string
 
 from brokers.alerts.models import AlertPhase, Silence
 from brokers.core.clock import now_ms
+from brokers.detection.analysis.filling import estimate_seconds_until_full
+from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.health.filling import estimate_seconds_until_full
-from brokers.findings.health.problem import Code
-from brokers.findings.health.queue_capacity import LengthLimit
 from brokers.messages.models import QueueHold
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail, VhostDetail
+from brokers.status.queue_capacity import LengthLimit
 from brokers.teams.models import Membership, Team
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, load_rights

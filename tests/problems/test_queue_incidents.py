@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert
 from brokers.core.clock import DAY_MS, now_ms
 from brokers.core.severity import Severity
 from brokers.findings.finding import Finding
 from brokers.findings.models import Occurrence
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.links import get_problem_url
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import numpy as np
 
+from brokers.detection.detectors.limits.refusals import add_totals, find_ceiling
+from brokers.detection.detectors.limits.state import Resource
 from brokers.metrics.exits.frames import measure_broker_count
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.detectors.limits.refusals import add_totals, find_ceiling
-from brokers.problems.detection.detectors.limits.state import Resource
 from tests.problems.limits.simulation import Shop
 
 

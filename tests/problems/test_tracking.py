@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.links import get_alerts_url
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, AlertPhase
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.polling.models import BrokerEvent, PollState
-from brokers.problems.incidents.tracking import GRACE_MS, record_new_and_resolved_problems
+from brokers.problems.links import get_alerts_url
+from brokers.problems.tracking import GRACE_MS, record_new_and_resolved_problems
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems

@@ -15,7 +15,7 @@ from brokers.core.severity import Severity
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord, Occurrence, Source
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection
 from brokers.teams.models import Team

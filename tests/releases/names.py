@@ -11,10 +11,10 @@ import msgspec
 from asgiref.sync import async_to_sync
 from django.core.management import BaseCommand, get_commands, load_command_class
 
-from brokers.alerts.channels.webhook.template import FIELDS, render_body
-from brokers.alerts.document import RuleDocument
-from brokers.alerts.message import AlertedObject, Message
+from brokers.alerts.rules.document import RuleDocument
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.webhook.template import FIELDS, render_body
+from brokers.notifications.message import AlertedObject, Message
 from brokers.teams.document import TeamDocument
 from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.core.cells import Cell, ChartPoints, View

@@ -4,12 +4,12 @@ from ipaddress import ip_network
 
 import pytest
 
-from brokers.alerts.channels.services import update_channel
 from brokers.core.clock import now_ms
 from brokers.jobs.periodic.backup_results import WARREN_DATA, record_backup_failure, record_backup_success
 from brokers.jobs.periodic.models import HeartbeatPing, TaskStatus
 from brokers.messages.auto_scans.models import AutoScanQueue, AutoScanRule
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.services import update_channel
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role

@@ -5,7 +5,7 @@ from allauth.core.context import request_context
 from django.core.exceptions import ValidationError
 from django.test import Client
 
-from brokers.alerts.public_url import load_link_origin, store_link_origin
+from brokers.notifications.text.public_url import load_link_origin, store_link_origin
 from dashboard.accounts.invitations import build_invitation_url
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.second_factor.adapter import SecondFactorAdapter

@@ -4,12 +4,12 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
+from brokers import tasks
 from brokers.alerts.models import Rule
 from brokers.core import versions
 from brokers.metrics.series.upkeep import maintain_history
 from brokers.polling import claims
 from brokers.polling import tasks as polling
-from brokers.problems import tasks
 from brokers.registry import services
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user

@@ -15,13 +15,13 @@ import pika
 import pytest
 
 from brokers.alerts.backtest import run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.document import document_to_rule
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import document_to_rule
+from brokers.detection.detectors.advice import collect_configuration_advice
 from brokers.polling.poll import PollOutcome
-from brokers.problems.detection.detectors.advice import collect_configuration_advice
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from tests.soak.size import SOAK_MARKS, choose_size

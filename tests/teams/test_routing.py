@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts import rule_storage
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.delivery import send_due_notifications, send_test
 from brokers.alerts.models import Alert, Channel, Notification, Silence
-from brokers.alerts.recurring import RecurringAlertDetector, RecurringAlertMute
-from brokers.problems.notifications.compose import create_due_notifications
-from brokers.problems.notifications.due_check import has_pending_notifications
+from brokers.alerts.rules import rule_storage
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_due_notifications, send_test
+from brokers.notifications.due_check import has_pending_notifications
+from brokers.notifications.routing.recurring import RecurringAlertDetector, RecurringAlertMute
 from brokers.registry.models import Broker
 from brokers.teams import storage
 from brokers.teams.models import Team

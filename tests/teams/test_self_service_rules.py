@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts import rule_import
-from brokers.alerts.document import RuleDocument
+from brokers.alerts.files import rule_import
 from brokers.alerts.models import Rule
+from brokers.alerts.rules.document import RuleDocument
 from brokers.core.clock import now_ms
 from brokers.registry.models import Broker
 from brokers.teams.models import Team

@@ -8,13 +8,13 @@ import pytest
 from django.test import Client
 
 from brokers.access.models import AccessChange
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert, Rule
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core.clock import now_ms
 from brokers.findings.models import Occurrence
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
+from brokers.problems.links import get_problem_url
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.timeline import tasks

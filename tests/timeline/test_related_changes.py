@@ -9,7 +9,7 @@ from brokers.core.clock import now_ms
 from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.details import VhostDetail
 from brokers.timeline.annotations.models import Annotation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from brokers.problems.detection.advice_text import describe_advice
+from brokers.detection.advice.text import describe_advice
 from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.topology.advice import Advice, get_topology_advice
 from brokers.topology.reading import Topology

@@ -11,9 +11,9 @@ import pytest
 from django.test import Client as Browser
 
 from brokers.core.clock import now_ms
-from brokers.problems.detection.advice_fixes import build_fix_links
-from brokers.problems.detection.advice_text import describe_advice
-from brokers.problems.detection.detectors.advice import collect_configuration_advice
+from brokers.detection.advice.fixes import build_fix_links
+from brokers.detection.advice.text import describe_advice
+from brokers.detection.detectors.advice import collect_configuration_advice
 from brokers.rabbitmq.management.structs import Queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client

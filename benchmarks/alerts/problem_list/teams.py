@@ -12,13 +12,13 @@ FIRING = 1_000
 
 
 def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
-    from brokers.alerts.evaluate import evaluate_rules
+    from brokers.alerts.evaluation.evaluate import evaluate_rules
     from brokers.alerts.models import Channel, Notification, Recipient, Rule
     from brokers.core.clock import now_ms
     from brokers.metrics.series import store
     from brokers.metrics.series.codec import Snapshot, Table
     from brokers.metrics.series.metrics import Kind
-    from brokers.problems.notifications.compose import create_due_notifications
+    from brokers.notifications.compose import create_due_notifications
     from brokers.registry import slots
     from brokers.registry.models import Broker
     from brokers.teams.models import Team

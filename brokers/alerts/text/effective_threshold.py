@@ -6,9 +6,9 @@ import math
 
 import numpy as np
 
-from brokers.alerts.condition import get_peak_window_ms
-from brokers.alerts.document import get_metric_unit
+from brokers.alerts.evaluation.condition import get_peak_window_ms
 from brokers.alerts.models import Rule
+from brokers.alerts.rules.document import get_metric_unit
 from brokers.alerts.text.words import format_metric_value
 from brokers.core.text import formats
 from brokers.metrics.series.metrics import Kind

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.models import OnMissing, Rule
-from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.selection import build_scope
+from brokers.alerts.rules.compiled_rule import STALENESS
+from brokers.alerts.rules.selection import build_scope
 from brokers.alerts.text import words
 from brokers.alerts.text.effective_threshold import describe_noise_floor
+from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.core.text import formats
 from brokers.core.text.formats import format_display_name
 from brokers.metrics.registry import get_metric_definition

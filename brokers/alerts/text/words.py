@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from brokers.alerts.models import Alert, Rule
-from brokers.alerts.selection import RULE_SLOT
+from brokers.alerts.rules.selection import RULE_SLOT
 from brokers.core.text import formats
 from brokers.core.units.numbers import format_number
 from brokers.core.units.patterns import unescape_glob

@@ -9,11 +9,11 @@ from django.db import transaction
 from django.db.models import Q
 from msgspec.structs import asdict
 
-from brokers.alerts.channels import services
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.delivery import DeliveryResult, send_test
 from brokers.alerts.models import Channel, Rule
 from brokers.core.text.wording import format_truncated_list
+from brokers.notifications.channels import services
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.delivery import DeliveryResult, send_test
 from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
 from dashboard.accounts.audit import HIDDEN, ActionRefusedError, Actor, AuditedAction, act

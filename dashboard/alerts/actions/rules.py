@@ -12,10 +12,11 @@ from typing import Any
 
 from django.db import IntegrityError
 
-from brokers.alerts import rule_import, rule_storage
-from brokers.alerts.document import RuleDocument, document_to_rule, dump_rule_document, rule_to_document
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.rules_file import Difference
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import Difference
+from brokers.alerts.rules import rule_storage
+from brokers.alerts.rules.document import RuleDocument, document_to_rule, dump_rule_document, rule_to_document
 from brokers.core.units.patterns import unescape_glob
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import RefusedError

@@ -8,9 +8,9 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers.alerts.current_values import refresh_alert_values
 from brokers.alerts.models import OPEN, Alert
 from brokers.alerts.silences import SilenceError, list_unended_silences, select_unended_silences
+from brokers.alerts.values.current_values import refresh_alert_values
 from brokers.core import clock
 from brokers.registry.models import Broker
 from brokers.registry.selection import NameSelection

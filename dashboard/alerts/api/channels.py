@@ -11,11 +11,11 @@ from typing import Any
 from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.form import FormError
-from brokers.alerts.channels.services import get_redacted_settings, list_channel_warnings
 from brokers.alerts.models import Channel
-from brokers.alerts.public_url import load_link_origin
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.form import FormError
+from brokers.notifications.channels.services import get_redacted_settings, list_channel_warnings
+from brokers.notifications.text.public_url import load_link_origin
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role

@@ -9,11 +9,11 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.alerts import rule_import
-from brokers.alerts.document import RuleDocument
-from brokers.alerts.import_file import prepare_import, read_import_file
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.import_file import prepare_import, read_import_file
+from brokers.alerts.files.rules_file import dump_rules
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import dump_rules
+from brokers.alerts.rules.document import RuleDocument
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role

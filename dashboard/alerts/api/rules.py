@@ -9,10 +9,10 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
-from brokers.alerts.rule_warnings import list_rule_warnings
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import RuleDocument, document_to_rule
+from brokers.alerts.rules.warnings import list_rule_warnings
 from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.metrics.series.metrics import Kind

@@ -7,16 +7,16 @@ from typing import Any, Literal, cast
 from ninja import Schema
 from pydantic import Field
 
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
-from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
+from brokers.alerts.rules.document import RuleDocument, RuleSeverity, rule_to_document
+from brokers.alerts.rules.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.alerts.silences import get_weekly_hours
 from brokers.alerts.text import words
 from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.severity import Severity
 from brokers.core.units.patterns import unescape_glob
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.kinds import KINDS
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.schemas import (
     Id,

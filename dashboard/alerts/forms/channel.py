@@ -8,12 +8,12 @@ from typing import Any
 from django import forms
 from django.http import QueryDict
 
-from brokers.alerts.channels.base import ChannelKind, DeliveryError
-from brokers.alerts.channels.form import Field, FormError, list_form_fields, parse_settings
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
 from brokers.alerts.models import Channel
 from brokers.core.severity import Severity
+from brokers.notifications.channels.base import ChannelKind, DeliveryError
+from brokers.notifications.channels.form import Field, FormError, list_form_fields, parse_settings
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import get_redacted_settings, has_problem_notifications
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.actions import channels as acting
 from dashboard.core.forms import fields

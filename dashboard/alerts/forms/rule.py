@@ -9,8 +9,10 @@ from django import forms
 from django.http import QueryDict
 from django.urls import reverse_lazy
 
-from brokers.alerts.compiled_rule import STALENESS
-from brokers.alerts.document import (
+from brokers.alerts.files.rules_file import get_field_errors
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, OnMissing, Rule
+from brokers.alerts.rules.compiled_rule import STALENESS
+from brokers.alerts.rules.document import (
     STATE_MEASURE,
     STATES,
     RuleDocument,
@@ -20,10 +22,7 @@ from brokers.alerts.document import (
     get_metric_unit,
     rule_to_document,
 )
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, OnMissing, Rule
-from brokers.alerts.recurring import can_mute_as_recurring
-from brokers.alerts.rule_warnings import find_threshold_warning, list_rule_warnings
-from brokers.alerts.rules_file import get_field_errors
+from brokers.alerts.rules.warnings import find_threshold_warning, list_rule_warnings
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import describe_rule_scope
 from brokers.core.severity import ALERT_SEVERITIES, Severity
@@ -31,6 +30,7 @@ from brokers.core.units.patterns import format_pattern_list, unescape_glob
 from brokers.core.units.quantities import parse_quantity
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.usual_range.read import has_usual_range
+from brokers.notifications.routing.recurring import can_mute_as_recurring
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.alerts.forms.rule_values import (

@@ -7,8 +7,8 @@ from typing import Any
 
 from django.http import QueryDict
 
-from brokers.alerts.compiled_rule import is_alertable_metric
 from brokers.alerts.models import OnMissing, Rule
+from brokers.alerts.rules.compiled_rule import is_alertable_metric
 from brokers.alerts.text.rule_descriptions import describe_condition
 from brokers.core.text.formats import format_display_name
 from brokers.core.units.durations import format_rule_duration

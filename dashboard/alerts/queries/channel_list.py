@@ -8,10 +8,10 @@ from itertools import chain
 
 from django.db.models import Count
 
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.channels.services import describe_channel_destination
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.core.text import formats
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import describe_channel_destination
 from brokers.teams.models import Team
 from brokers.teams.routing import list_general_channels
 

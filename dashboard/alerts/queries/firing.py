@@ -6,16 +6,16 @@ import math
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
-from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
-from brokers.alerts.current_values import (
+from brokers.alerts.models import Alert
+from brokers.alerts.rules.compiled_rule import STALENESS, is_alertable_metric
+from brokers.alerts.rules.selection import RULE_SLOT
+from brokers.alerts.text.rule_descriptions import format_current_metric_value
+from brokers.alerts.values.current_values import (
     get_current_value,
     get_metric_name_to_display,
     load_aggregated_values,
 )
-from brokers.alerts.models import Alert
-from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.selection import RULE_SLOT
-from brokers.alerts.text.rule_descriptions import format_current_metric_value
+from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

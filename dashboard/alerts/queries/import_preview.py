@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from brokers.alerts.document import document_to_rule
-from brokers.alerts.import_file import ImportFile
+from brokers.alerts.files.import_file import ImportFile
+from brokers.alerts.files.prometheus.result import Conversion
+from brokers.alerts.files.rules_file import Difference
 from brokers.alerts.models import Rule
-from brokers.alerts.prometheus.result import Conversion
-from brokers.alerts.rules_file import Difference
+from brokers.alerts.rules.document import document_to_rule
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
 from brokers.core.text.formats import format_duration
 

@@ -11,7 +11,7 @@ from django.urls import reverse
 from brokers.alerts.models import Channel
 from brokers.core.text.formats import format_display_name
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
-from brokers.problems.notifications.audience import Audience
+from brokers.notifications.routing.audience import Audience
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import NotificationRoute

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from copy import copy
 
-from brokers.alerts.channels.services import list_channel_warnings
 from brokers.alerts.models import Channel, Rule
-from brokers.alerts.selection import build_scope, build_scope_matcher
+from brokers.alerts.rules.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.rule_descriptions import describe_condition_with_duration
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.services import list_channel_warnings
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.alerts.queries.recipients import Recipients

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
-from brokers.alerts.compiled_rule import CompiledRule, compile_rule
-from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
-from brokers.alerts.selection import find_matching_object_ids
+from brokers.alerts.rules.compiled_rule import CompiledRule, compile_rule
+from brokers.alerts.rules.document import get_metric_unit
+from brokers.alerts.rules.selection import find_matching_object_ids
 from brokers.alerts.text.rule_descriptions import format_alert_value, format_object_count
 from brokers.core.clock import DAY_MS
 from brokers.core.text import formats

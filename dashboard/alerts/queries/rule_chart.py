@@ -10,7 +10,7 @@ from functools import partial
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.alerts.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
 from brokers.core.text import formats
 from dashboard.alerts.queries.thresholds import format_axis_label, get_metric_label, round_threshold
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from django.db.models import Count, Q
 from django.urls import reverse
 
-from brokers.alerts.document import rule_to_document
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Rule, Watch
-from brokers.alerts.rule_warnings import list_rule_warnings
+from brokers.alerts.rules.document import rule_to_document
+from brokers.alerts.rules.warnings import list_rule_warnings
 from brokers.alerts.text.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
 from brokers.core.clock import WEEK_MS
 from brokers.core.large_tables import Unindexed

@@ -7,11 +7,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.current_values import RuleMatches, ScopeCache, evaluate_rule_now
-from brokers.alerts.document import document_to_rule
 from brokers.alerts.models import Rule
-from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
+from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES, TEMPLATES
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import document_to_rule
 from brokers.alerts.text.rule_descriptions import (
     PLURALS,
     ConditionText,
@@ -19,6 +18,7 @@ from brokers.alerts.text.rule_descriptions import (
     format_object_count,
     format_rule_condition,
 )
+from brokers.alerts.values.current_values import RuleMatches, ScopeCache, evaluate_rule_now
 from brokers.core.severity import Severity
 from brokers.core.text.formats import format_display_name
 from brokers.core.text.wording import format_truncated_list

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 
 from brokers.alerts.models import Channel, Rule
-from brokers.alerts.selection import RuleScope, build_scope, build_scope_matcher
+from brokers.alerts.rules.selection import RuleScope, build_scope, build_scope_matcher
 from brokers.alerts.text.rule_descriptions import format_object_count
 from brokers.core.severity import Severity
 from brokers.core.units.patterns import unescape_glob

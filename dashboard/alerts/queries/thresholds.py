@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brokers.alerts.compiled_rule import STALENESS, CompiledRule
-from brokers.alerts.document import get_metric_unit
-from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.rules.document import get_metric_unit
+from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.core.text import formats
 from brokers.core.units.numbers import format_number
 from brokers.core.units.quantities import parse_quantity

@@ -9,13 +9,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.backtest import SimulatedAlert, read_aggregate_history
-from brokers.alerts.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.evaluation.state_machine import Slots
 from brokers.alerts.models import Rule
-from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.rule_values import compute_ratios_to_usual_range, read_downtime_samples
-from brokers.alerts.samples import MetricSamples
-from brokers.alerts.selection import RULE_SLOT, find_matching_object_ids
-from brokers.alerts.state_machine import Slots
+from brokers.alerts.rules.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.rules.selection import RULE_SLOT, find_matching_object_ids
+from brokers.alerts.values.problem_flags import PROBLEMS
+from brokers.alerts.values.rule_values import compute_ratios_to_usual_range, read_downtime_samples
+from brokers.alerts.values.samples import MetricSamples
 from brokers.core.text.formats import format_display_name
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.read import rank_objects_by_metric

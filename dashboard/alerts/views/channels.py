@@ -11,11 +11,11 @@ from django.utils import timezone
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.alerts.channels.base import ChannelKind
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.channels.services import list_channel_warnings
 from brokers.alerts.models import Channel
 from brokers.core import clock
+from brokers.notifications.channels.base import ChannelKind
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import list_channel_warnings
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin, require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -14,9 +14,9 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
-from brokers.alerts import rule_import
-from brokers.alerts.import_file import prepare_import
-from brokers.alerts.rules_file import LARGEST, RulesFileError
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.import_file import prepare_import
+from brokers.alerts.files.rules_file import LARGEST, RulesFileError
 from brokers.core.units.patterns import escape_glob
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.registry.models import Broker

@@ -9,7 +9,7 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_POST, require_safe
 
-from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES
 from brokers.core import clock
 from brokers.core.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

@@ -14,20 +14,20 @@ from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
 
-from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.channels.services import repeat_failed_checks
-from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
-from brokers.alerts.problems import PROBLEMS
-from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.alerts.rules.built_in import NUMBERED_TEMPLATES
+from brokers.alerts.rules.document import document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.text.rule_descriptions import (
     describe_rule_scope,
     describe_rule_settings,
     format_rule_condition,
 )
+from brokers.alerts.values.problem_flags import PROBLEMS
 from brokers.core import clock
 from brokers.core.units.patterns import escape_glob, format_pattern_list
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import repeat_failed_checks
 from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin, require_role

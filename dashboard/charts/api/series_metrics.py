@@ -10,7 +10,7 @@ from django.http import Http404, HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.alerts.document_fields import Exclude, Include, WorkQueuesOnly
+from brokers.alerts.rules.document_fields import Exclude, Include, WorkQueuesOnly
 from brokers.core import clock
 from brokers.core.clock import HOUR_MS
 from brokers.metrics.definition import Form, MetricDefinition

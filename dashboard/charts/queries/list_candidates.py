@@ -11,12 +11,12 @@ from django.db.models import Q
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
-from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.streams import is_stream
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject, build_deleted_filter, iter_objects
+from brokers.status.details import get_queue_traits
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

@@ -12,7 +12,7 @@ from brokers.core.text.formats import format_display_name
 from brokers.metrics.read import Series
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import find_history_start_ms
-from brokers.problems.incidents.substitutes import find_duplicates
+from brokers.problems.substitutes import find_duplicates
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_axes import ChartLine
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

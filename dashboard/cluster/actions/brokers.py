@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from django.db import transaction
 
-from brokers.alerts import rule_storage
+from brokers.alerts.rules import rule_storage
 from brokers.core import clock
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity

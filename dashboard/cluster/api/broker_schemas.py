@@ -13,8 +13,6 @@ from ninja import Schema
 from pydantic import Field, create_model
 from pydantic.fields import FieldInfo
 
-from brokers.findings.health.nodes import NodeHealth
-from brokers.findings.health.summary import VhostHealth
 from brokers.metrics.current_values import PACE, get_metric_value
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.metrics.series.metrics import METRICS, Kind, MetricType
@@ -22,6 +20,8 @@ from brokers.polling.state import Condition
 from brokers.registry.credentials import SECRETS
 from brokers.registry.models import Broker
 from brokers.registry.settings import COLUMNS, BrokerInput
+from brokers.status.nodes import NodeHealth
+from brokers.status.summary import VhostHealth
 from dashboard.cluster.actions.brokers import load_settings
 from dashboard.cluster.actions.connection_test import StepReport
 from dashboard.common.api.metric_names import list_default_metrics

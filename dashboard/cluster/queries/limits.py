@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from brokers.core import clock
+from brokers.detection.detectors.limits.state import DETECTOR_NAME, LimitKey, Scope, State, Usage
+from brokers.detection.detectors.limits.wording import describe_pressure
 from brokers.findings.current import get_current_findings
 from brokers.findings.storage import load_detector_state
-from brokers.problems.detection.detectors.limits.state import DETECTOR_NAME, LimitKey, Scope, State, Usage
-from brokers.problems.detection.detectors.limits.wording import describe_pressure
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.metrics.facts import list_broker_states
 

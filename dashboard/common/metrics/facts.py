@@ -12,8 +12,6 @@ from typing import ClassVar
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
-from brokers.findings.health.summary import NAN
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import RATES, SELDOM, Kind
@@ -25,6 +23,8 @@ from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.registry.models import Broker
 from brokers.registry.slots import UNDEFINED
+from brokers.status.broker_facts import BrokerFacts, load_broker_facts
+from brokers.status.summary import NAN
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
 from dashboard.core.batch import get_batch_cache, run_query_once_per_batch

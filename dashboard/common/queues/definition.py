@@ -9,10 +9,10 @@ from typing import Any
 
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
-from brokers.findings.health.nodes import build_node_name_shortener
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.policy import DEFAULT, Setting, get_effective_settings
 from brokers.registry.details import QueueDetail
+from brokers.status.nodes import build_node_name_shortener
 
 _LONGEST = 400
 _MEMBERS_NAMED = 7

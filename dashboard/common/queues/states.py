@@ -12,17 +12,17 @@ from functools import lru_cache
 
 import numpy as np
 
-from brokers.findings.health.expectations import list_queues_with_expected_drops
-from brokers.findings.health.message_loss import flag_overflowing_queues
-from brokers.findings.health.problem import Code
-from brokers.findings.health.summary import summarize_snapshot
-from brokers.findings.health.text.consumers import describe_consumer_state
+from brokers.detection.analysis.message_loss import flag_overflowing_queues
+from brokers.findings.codes import Code
+from brokers.findings.expected.cache import list_queues_with_expected_drops
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.counters.uncounted import MissedTraffic
 from brokers.metrics.exits.failure_state import FailureState
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.temporary_queues import is_known_as_temporary
+from brokers.status.summary import summarize_snapshot
+from brokers.status.text.consumers import describe_consumer_state
 from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.common.queues.state_names import STATE_BADGES, State
 

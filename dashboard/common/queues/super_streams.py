@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.core import clock
-from brokers.findings.health.super_streams import SuperStream, load_super_stream
+from brokers.status.super_streams import SuperStream, load_super_stream
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states

@@ -9,19 +9,19 @@ from typing import Final, NamedTuple
 
 from brokers.core.by_broker import BrokerCache
 from brokers.core.severity import Severity
+from brokers.detection.analysis.filling import HORIZON_S, forecast_seconds_until_full
+from brokers.detection.detector import Schedule
+from brokers.detection.registry import list_detectors
+from brokers.findings.codes import Code
 from brokers.findings.current import CurrentFindings, get_current_findings
 from brokers.findings.finding import Finding
-from brokers.findings.health.broker_facts import BrokerFacts
-from brokers.findings.health.details import get_queue_traits
-from brokers.findings.health.filling import HORIZON_S, forecast_seconds_until_full
-from brokers.findings.health.problem import Code
 from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.detector import Schedule
-from brokers.problems.detection.registry import list_detectors
-from brokers.problems.incidents.broker_problems import is_detection_late
-from brokers.problems.incidents.wording import describe_finding
+from brokers.problems.broker_problems import is_detection_late
+from brokers.problems.wording import describe_finding
+from brokers.status.broker_facts import BrokerFacts
+from brokers.status.details import get_queue_traits
 from dashboard.common.queues.state_names import STATE_BADGES, Badge, State
 from dashboard.core.batch import run_query_once_per_batch
 

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.findings.health.summary import summarize_snapshot
 from brokers.metrics.current_values import get_metric_column, get_metric_value
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
@@ -16,6 +15,7 @@ from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
 from brokers.registry.temporary_queues import is_deleted_if_unreported
+from brokers.status.summary import summarize_snapshot
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.audit_log.queries.search import NO_CHANGE

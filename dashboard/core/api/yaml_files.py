@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 from django.http import HttpRequest
 
-from brokers.alerts.rules_file import LARGEST, RulesFileError
+from brokers.alerts.files.rules_file import LARGEST, RulesFileError
 from dashboard.core.api.errors import ProblemError
 
 Content = TypeVar("Content")

@@ -18,13 +18,13 @@ from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
 
-from brokers.alerts.channels.services import requeue_undelivered_alerts
 from brokers.alerts.models import Notification
 from brokers.core import clock
 from brokers.core.clock import HOUR_MS
 from brokers.core.database_id import read_database_id
 from brokers.jobs.models import LIVE, Job, JobRequest, JobState
 from brokers.messages.archive.expiry import count_overdue_messages
+from brokers.notifications.channels.services import requeue_undelivered_alerts
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
 from dashboard.core.config.keys.fingerprints import describe_keys

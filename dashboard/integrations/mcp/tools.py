@@ -29,7 +29,7 @@ from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.lag.time_lag import LagSource
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
 from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError

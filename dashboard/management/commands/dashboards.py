@@ -6,7 +6,7 @@ from argparse import Namespace
 
 from django.core.management.base import CommandError
 
-from brokers.alerts.rule_import import summarize_difference
+from brokers.alerts.files.rule_import import summarize_difference
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards

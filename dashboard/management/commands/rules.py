@@ -6,13 +6,13 @@ from argparse import Namespace
 
 from django.core.management.base import CommandError
 
-from brokers.alerts import rule_import
 from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.document import RuleDocument, document_to_rule
-from brokers.alerts.import_file import prepare_import, read_import_file
+from brokers.alerts.files import rule_import
+from brokers.alerts.files.import_file import prepare_import, read_import_file
+from brokers.alerts.files.rules_file import dump_rules
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import dump_rules
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import RuleDocument, document_to_rule
 from brokers.core import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor

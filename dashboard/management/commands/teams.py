@@ -6,7 +6,7 @@ from argparse import Namespace
 
 from django.core.management.base import CommandError
 
-from brokers.alerts.rule_import import summarize_difference
+from brokers.alerts.files.rule_import import summarize_difference
 from brokers.teams import teams_file
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.integrations.cli.yaml_files import FileChanges, export_or_apply_file

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from brokers.findings.health.summary import clear_summary_cache
 from brokers.polling.definitions.dead_letter_overrides import set_override
 from brokers.registry.models import Broker
+from brokers.status.summary import clear_summary_cache
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 

@@ -11,7 +11,7 @@ from django.shortcuts import get_object_or_404
 from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
-from brokers.alerts.document_fields import Exclude, Include
+from brokers.alerts.rules.document_fields import Exclude, Include
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker

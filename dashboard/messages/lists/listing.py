@@ -16,14 +16,14 @@ from pydantic import BaseModel, Field
 from brokers.core.clock import HOUR_MS
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_dead_letters_url, build_replay_form_url
-from brokers.findings.health.text import dead_letter_routes as descriptions
-from brokers.findings.health.text.dead_letter_routes import LabelWithTooltip
 from brokers.metrics.series.collected import include_collected
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import find_history_start_ms
 from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
+from brokers.status.text import dead_letter_routes as descriptions
+from brokers.status.text.dead_letter_routes import LabelWithTooltip
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.lists.columns import Indices
 from dashboard.common.lists.listing import Listing, Row

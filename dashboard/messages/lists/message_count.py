@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from brokers.findings.health.summary import get_cached_dead_letter_totals
+from brokers.status.summary import get_cached_dead_letter_totals
 from dashboard.accounts.rights import Rights
 
 # Counts older than this are not shown.

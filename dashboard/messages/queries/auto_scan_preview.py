@@ -12,8 +12,6 @@ import msgspec
 
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
-from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
-from brokers.findings.health.duplicate_clusters import is_same_cluster
 from brokers.messages.auto_scans import safety
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.collecting import checks, monitor, retention
@@ -31,6 +29,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.status.broker_facts import BrokerFacts, load_broker_facts
+from brokers.status.duplicate_clusters import is_same_cluster
 
 # The most queues that one request checks or confirms.
 MAX_QUEUES: Final = 250

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.polling.state import Condition
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells

@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from brokers.core import clock
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.substitutes import find_duplicates
+from brokers.problems.substitutes import find_duplicates
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states

@@ -9,11 +9,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.by_broker import BrokerCache
-from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.slots import KnownObject
+from brokers.status.details import get_queue_traits
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 CHARTED = 3

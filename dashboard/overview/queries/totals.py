@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 from brokers.core.clock import MINUTE_MS
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.findings.health.dead_letters import DeadLetters
 from brokers.metrics.current_values import get_metric_column
+from brokers.status.dead_letters import DeadLetters
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells

@@ -9,14 +9,14 @@ from typing import Literal
 from django.db import transaction
 
 from brokers.core import clock
+from brokers.detection.expectations.storage import replace_expectation
+from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings, invalidate_current_findings
-from brokers.findings.expectations import Origin, build_expectation, can_recur
+from brokers.findings.expected.levels import format_level
+from brokers.findings.expected.matching import Origin, build_expectation, can_recur
+from brokers.findings.expected.models import Expectation, NewestOnly
 from brokers.findings.finding import Finding
-from brokers.findings.health.models import Expectation, NewestOnly
-from brokers.findings.health.problem import Code
-from brokers.findings.levels import format_level
-from brokers.problems.detection.expectations.storage import replace_expectation
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile
 from brokers.teams.storage import update_queue_profile

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.core import clock
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState
-from brokers.problems.incidents.scans import sync_failure_problems
+from brokers.problems.scans import sync_failure_problems
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Permission
 from dashboard.problems.queries.open_problems import clear_problem_count_cache

@@ -16,14 +16,14 @@ from brokers.core.units.patterns import escape_glob
 from brokers.findings.current import invalidate_current_findings
 from brokers.findings.events import close_acknowledged_events
 from brokers.findings.models import AcknowledgmentScope, Occurrence, Source
-from brokers.problems.incidents.acknowledgments import (
+from brokers.problems.acknowledgments import (
     Acknowledgment,
     remove_acknowledgment,
     stop_covering_other_symptoms,
     store_acknowledgment,
 )
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.tracking import build_problem_record
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.tracking import build_problem_record
 from brokers.registry.selection import NameSelection
 from brokers.registry.slots import BATCH
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act

@@ -10,7 +10,7 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.core import clock
-from brokers.findings.expectations import Origin, recurs_by_default
+from brokers.findings.expected.matching import Origin, recurs_by_default
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404

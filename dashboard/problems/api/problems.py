@@ -14,7 +14,7 @@ from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.models import Source
-from brokers.problems.incidents.problem import Incident, Problem, ProblemStatus
+from brokers.problems.problem import Incident, Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId

@@ -10,7 +10,7 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.core.severity import Severity
-from brokers.problems.incidents.problem import ProblemStatus
+from brokers.problems.problem import ProblemStatus
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.api.schemas import Acknowledgement

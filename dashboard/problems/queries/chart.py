@@ -9,21 +9,21 @@ from functools import partial
 import numpy as np
 
 from brokers.alerts.backtest import read_aggregate_history
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.current_values import get_metric_name_to_display
 from brokers.alerts.models import Alert, Rule
+from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import has_boolean_metric
+from brokers.alerts.values.current_values import get_metric_name_to_display
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.core.text import formats
+from brokers.findings.codes import Code
 from brokers.findings.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST
-from brokers.findings.health.problem import Code
 from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.collected import COLLECTED, SUBSTITUTES
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.registry.models import BrokerObject
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from brokers.core import clock
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity, format_truncated_list
+from brokers.detection.after_poll import DETECTION_PART
+from brokers.detection.detector import Detector, Schedule
+from brokers.detection.registry import get_detectors
 from brokers.findings.models import DetectorRecord, Source
-from brokers.problems.detection.after_poll import DETECTION_PART
-from brokers.problems.detection.detector import Detector, Schedule
-from brokers.problems.detection.registry import get_detectors
 from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState

@@ -13,9 +13,9 @@ from brokers.alerts.text.rule_descriptions import describe_condition_with_durati
 from brokers.core.text.queue_links import build_queue_url
 from brokers.findings.faults import BACKLOG
 from brokers.findings.models import Source
-from brokers.problems.incidents.problem import ProblemStatus
-from brokers.problems.incidents.queue_incidents import find_source_queue, is_failing_work, is_loss
-from brokers.problems.incidents.wording import get_advice
+from brokers.problems.problem import ProblemStatus
+from brokers.problems.queue_incidents import find_source_queue, is_failing_work, is_loss
+from brokers.problems.wording import get_advice
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.charts.plots.standalone import StandaloneChart

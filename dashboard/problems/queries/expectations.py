@@ -10,17 +10,17 @@ from django.db.models import Count, QuerySet
 from django.http import Http404
 
 from brokers.core.severity import Severity
+from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
-from brokers.findings.expectations import Origin, describe_author, find_redundant_questions
+from brokers.findings.expected.cache import load_expectations
+from brokers.findings.expected.levels import WAITING, format_level
+from brokers.findings.expected.matching import Origin, describe_author, find_redundant_questions
+from brokers.findings.expected.models import Expectation
 from brokers.findings.faults import FINDING_PREFIX
 from brokers.findings.finding import Finding
-from brokers.findings.health.expectations import load_expectations
-from brokers.findings.health.models import Expectation
-from brokers.findings.health.problem import Code
-from brokers.findings.levels import WAITING, format_level
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from brokers.alerts.apps import EVALUATION, RULE_PART
 from brokers.core import clock
-from brokers.findings.health.steps import Step
+from brokers.detection.detector import Schedule
+from brokers.detection.registry import get_detectors
 from brokers.jobs.periodic.models import FAILURE_EXPIRES_MS, TaskStatus
-from brokers.problems.detection.detector import Schedule
-from brokers.problems.detection.registry import get_detectors
+from brokers.status.steps import Step
 from dashboard.common.metrics.facts import VisibleBrokerState
 
 

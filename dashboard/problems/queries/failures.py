@@ -8,21 +8,21 @@ from functools import cache
 
 from django.db.models import Exists, OuterRef, Q
 
-from brokers.alerts.failure_text import format_exception
 from brokers.core.text.queue_links import get_failure_group_url
 from brokers.findings.faults import parse_failure_group_id
-from brokers.findings.health.details import decode_object_detail
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.models import Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import is_failing_work
+from brokers.notifications.text.exceptions import format_exception
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import is_failing_work
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
+from brokers.status.details import decode_object_detail
 from dashboard.accounts.rights import Permission, Rights
 
 # Messages fail for a while before the failures become a problem.

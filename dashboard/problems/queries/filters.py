@@ -9,8 +9,8 @@ from typing import Any
 
 from brokers.core.severity import Severity
 from brokers.findings.models import Source
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import sort_symptoms
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import sort_symptoms
 from dashboard.core.cells import hash_static_content
 
 MY_TEAMS, NO_OWNER = "mine", "none"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import cache
 
-from brokers.problems.incidents.problem import Problem
-from brokers.problems.incidents.sources import Visibility
+from brokers.problems.problem import Problem
+from brokers.problems.sources import Visibility
 from dashboard.accounts.rights import Rights, Role
 
 

@@ -13,8 +13,8 @@ from django.urls import reverse
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_truncated_list
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import is_loss
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import is_loss
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights
 from dashboard.problems.queries.filters import (

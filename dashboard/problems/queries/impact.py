@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from brokers.core.text import formats
-from brokers.findings.health.details import get_queue_traits
-from brokers.findings.health.problem import Code
+from brokers.findings.codes import Code
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
-from brokers.problems.incidents.queue_incidents import find_source_queue, is_aftermath
+from brokers.problems.problem import Problem
+from brokers.problems.queue_incidents import find_source_queue, is_aftermath
 from brokers.registry.models import BrokerObject
+from brokers.status.details import get_queue_traits
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.queries.row import ProblemRow
 

@@ -12,12 +12,12 @@ from brokers.alerts.models import Channel, Hold, Notification, Recipient
 from brokers.core.large_tables import Unindexed, match_unindexed
 from brokers.core.text import formats
 from brokers.core.text.wording import join_as_english_list
+from brokers.findings.codes import Code
 from brokers.findings.faults import STOPPED_SUFFIX
-from brokers.findings.health.problem import Code
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.notifications.audience import Audience
-from brokers.problems.notifications.evidence import iter_evidence
+from brokers.notifications.routing.audience import Audience
+from brokers.notifications.routing.evidence import iter_evidence
+from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.recipients import RecipientReader

@@ -20,19 +20,19 @@ from brokers.core.by_broker import BrokerCache
 from brokers.core.large_tables import match_unindexed
 from brokers.core.severity import RANKS, Severity
 from brokers.core.versions import Version
-from brokers.findings.expectations import find_redundant_questions
+from brokers.findings.codes import Code
+from brokers.findings.expected.matching import find_redundant_questions
 from brokers.findings.faults import KEY_LENGTH, ProblemIdentity
-from brokers.findings.health.problem import Code
 from brokers.findings.models import Occurrence
 from brokers.polling.state import Condition
-from brokers.problems.incidents.broker_problems import (
+from brokers.problems.broker_problems import (
     ESSENTIAL_PARTS,
     ProblemLoader,
     assign_owners,
     get_problem_sort_key,
 )
-from brokers.problems.incidents.problem import Problem, ProblemStatus, StoredProblem
-from brokers.problems.incidents.sources import (
+from brokers.problems.problem import Problem, ProblemStatus, StoredProblem
+from brokers.problems.sources import (
     ProblemSelection,
     iter_stored_problems,
 )

@@ -11,7 +11,7 @@ from django.core.paginator import Page, Paginator
 
 from brokers.core.severity import RANKS
 from brokers.core.text import formats
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.rights import Rights
 from dashboard.core.cells import Cell, Cells, View, hash_static_content

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from django.urls import reverse
 
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import RELATED_MS, find_source_queue, is_aftermath, sort_symptoms
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import RELATED_MS, find_source_queue, is_aftermath, sort_symptoms
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.cells import Cell, Cells, View, hash_static_content

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from brokers.findings.current import get_current_findings
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from dashboard.accounts.rights import Rights
 from dashboard.core.batch import run_query_once_per_batch
 from dashboard.problems.queries.filters import split_by_queue_incident

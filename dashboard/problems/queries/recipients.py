@@ -12,8 +12,8 @@ from django.urls import reverse
 from brokers.alerts.models import Recipient
 from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.core.text.wording import format_quantity
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.notifications.evidence import Evidence, iter_evidence
+from brokers.notifications.routing.evidence import Evidence, iter_evidence
+from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.routing import NotificationRoute
 from dashboard.accounts.rights import Rights
 from dashboard.accounts.rule_access import RuleAccess

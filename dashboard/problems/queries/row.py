@@ -11,8 +11,8 @@ from brokers.alerts.models import AlertPhase, Silence
 from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.findings.events import ACKNOWLEDGED_BY
-from brokers.problems.incidents.acknowledgments import Acknowledgment
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.acknowledgments import Acknowledgment
+from brokers.problems.problem import Problem, ProblemStatus
 from brokers.teams.models import Team
 from dashboard.alerts.queries.recipients import Recipients
 from dashboard.problems.queries.failures import Failure

@@ -8,24 +8,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert, Silence
-from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
-from brokers.alerts.templates import GENERIC_NOTES
+from brokers.alerts.rules.built_in import GENERIC_NOTES
 from brokers.core.clock import DAY_MS, MINUTE_MS
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.core.text.wording import format_quantity
+from brokers.detection.detector import Schedule
+from brokers.detection.detectors.consumers import CONSUMER_STATES
+from brokers.detection.registry import get_detectors
 from brokers.findings.models import Occurrence, Source
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.routing.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
 from brokers.polling.state import Condition
-from brokers.problems.detection.detector import Schedule
-from brokers.problems.detection.detectors.consumers import CONSUMER_STATES
-from brokers.problems.detection.registry import get_detectors
-from brokers.problems.incidents.acknowledgments import Acknowledgment
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import select_starting_symptoms
-from brokers.problems.incidents.wording import describe_problem, get_problem_object_name, get_problem_object_url
+from brokers.problems.acknowledgments import Acknowledgment
+from brokers.problems.links import get_problem_url
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import select_starting_symptoms
+from brokers.problems.wording import describe_problem, get_problem_object_name, get_problem_object_url
 from brokers.registry.unreachable_address import get_unreachable_status
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Permission, Rights, Role

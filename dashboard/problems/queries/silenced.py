@@ -14,9 +14,9 @@ from brokers.core import clock
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.core.text.formats import format_display_name, format_time_of_day
 from brokers.core.units.patterns import unescape_glob
-from brokers.findings.health.text.work import WORK_LABELS
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.models import Broker
+from brokers.status.text.work import WORK_LABELS
 from dashboard.access.queries.findings import TITLES
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.silence_list import (

@@ -9,9 +9,9 @@ from brokers.core.severity import Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
 from brokers.core.units.plurals import pluralize
+from brokers.detection.after_poll import DETECTION_PART
 from brokers.polling.state import Condition
-from brokers.problems.detection.after_poll import DETECTION_PART
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.problem import Problem, ProblemStatus
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell
 from dashboard.problems.queries.filters import collapse_incidents

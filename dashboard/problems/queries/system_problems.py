@@ -9,7 +9,7 @@ from django.db.models import QuerySet
 
 from brokers.core.severity import Severity
 from brokers.findings.models import SystemProblem
-from brokers.problems.incidents.problem import ProblemStatus
+from brokers.problems.problem import ProblemStatus
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.recipients import Recipients
 from dashboard.problems.queries.filters import Filters

@@ -9,8 +9,8 @@ from itertools import pairwise
 from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.core.clock import DAY_MS, HOUR_MS, MINUTE_MS
 from brokers.core.text import formats
+from brokers.findings.codes import Code
 from brokers.findings.faults import ProblemIdentity
-from brokers.findings.health.problem import Code
 from brokers.findings.models import SystemProblem
 from brokers.jobs.periodic.models import DiskSample
 from brokers.polling.disk import ON_SERVER, REMEDY, get_disk_space

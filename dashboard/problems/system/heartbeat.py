@@ -6,12 +6,12 @@ import logging
 
 from django.conf import settings
 
-from brokers.alerts.channels.base import DeliveryError
-from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.core import clock
 from brokers.findings.models import SystemProblem
 from brokers.jobs.periodic.models import HeartbeatPing
 from brokers.jobs.periodic.parts import record_failure, record_skip
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.outgoing import post, summarize_response_or_raise
 from dashboard.problems.system.self_check import check_faults
 from dashboard.problems.system.status import read_system_status
 

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from django.urls import reverse
 from msgspec.structs import replace
 
-from brokers.alerts.message import AlertedObject, Message
 from brokers.alerts.models import Notification
-from brokers.alerts.public_url import build_notification_link
 from brokers.core.text import formats
 from brokers.findings.models import SystemProblem
-from brokers.problems.notifications.messages import MOST_LINES, truncate_lines
+from brokers.notifications.message import AlertedObject, Message
+from brokers.notifications.text.layout import MOST_LINES, truncate_lines
+from brokers.notifications.text.public_url import build_notification_link
 from brokers.rabbitmq.errors import truncate_as_single_line
 from dashboard.problems.system.channels import get_undelivered_notifications
 

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from django.db.models import QuerySet
 from msgspec.structs import replace
 
-from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Channel, Notification
 from brokers.core.severity import Severity
 from brokers.findings.models import SystemProblem
-from brokers.problems.notifications.due_check import get_reminder_cutoff_ms
-from brokers.problems.notifications.outbox import enqueue_notification
+from brokers.notifications.due_check import get_reminder_cutoff_ms
+from brokers.notifications.message import deserialize_notification
+from brokers.notifications.outbox import enqueue_notification
 from brokers.teams.models import Team
 from brokers.teams.routing import list_general_channels
 from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from brokers.alerts.delivery import CHANNEL_PART, get_due_notifications
 from brokers.core.clock import MINUTE_MS
+from brokers.notifications.delivery import CHANNEL_PART, get_due_notifications
+from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.polling.disk import get_disk_space
 from brokers.polling.models import PollState
-from brokers.problems.notifications.schedule import DELIVER, TRACK
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.problems.system.fault import Fault, format_names

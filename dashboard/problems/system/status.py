@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 
-from brokers.alerts.delivery import CHANNEL_PART
 from brokers.alerts.models import Channel, Notification
 from brokers.core.clock import MINUTE_MS
 from brokers.core.large_tables import match_unindexed
 from brokers.findings.models import SystemProblem
 from brokers.findings.system import list_system_problems
+from brokers.notifications.delivery import CHANNEL_PART
 from dashboard import schedule
 from dashboard.accounts.models import ApiToken
 from dashboard.problems.system.backups import BackupHealth, list_backup_health

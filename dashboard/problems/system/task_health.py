@@ -6,15 +6,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from brokers.alerts.apps import EVALUATION, RULE_PART
-from brokers.alerts.delivery import CHANNEL_PART, FORMATTING_PART
 from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.jobs.periodic.models import TaskStatus
 from brokers.jobs.periodic.status import list_task_statuses
 from brokers.metrics.derived_columns import FAILURES_PART, LAG_PART, STATES_PART
-from brokers.problems.incidents.broker_problems import ESSENTIAL_PARTS
-from brokers.problems.notifications.compose import ROUTING_PART
-from brokers.problems.notifications.schedule import DELIVER, TRACK
+from brokers.notifications.compose import ROUTING_PART
+from brokers.notifications.delivery import CHANNEL_PART, FORMATTING_PART
+from brokers.notifications.schedule import DELIVER, TRACK
+from brokers.problems.broker_problems import ESSENTIAL_PARTS
 from brokers.registry.models import Broker
 from dashboard import schedule
 from dashboard.problems.system.fault import Fault, format_names

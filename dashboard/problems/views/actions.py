@@ -17,8 +17,8 @@ from brokers.core import clock
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.problems.incidents.problem import Problem, ProblemStatus
-from brokers.problems.incidents.queue_incidents import is_loss
+from brokers.problems.problem import Problem, ProblemStatus
+from brokers.problems.queue_incidents import is_loss
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role

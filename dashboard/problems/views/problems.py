@@ -13,7 +13,7 @@ from django.views.decorators.http import require_safe
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.findings.models import Source
-from brokers.problems.incidents.problem import Problem, ProblemStatus
+from brokers.problems.problem import Problem, ProblemStatus
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from ninja import Schema
 from pydantic import Field
 
-from brokers.findings.health.outcomes import Outcomes
+from brokers.status.outcomes import Outcomes
 
 
 class MessageOutcomes(Schema):

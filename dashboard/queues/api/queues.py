@@ -9,10 +9,10 @@ from ninja import Router, Schema
 from pydantic import Field, create_model
 
 from brokers.core import clock
-from brokers.findings.health.outcomes import get_queue_outcomes
 from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.slots import KnownObject
+from brokers.status.outcomes import get_queue_outcomes
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.common.api.lists import (

@@ -5,8 +5,8 @@ from __future__ import annotations
 from ninja import Schema
 from pydantic import Field
 
-from brokers.findings.health.streams import ReaderStatus
-from brokers.findings.health.super_streams import SuperStream
+from brokers.status.streams import ReaderStatus
+from brokers.status.super_streams import SuperStream
 
 
 class StreamConsumerLag(Schema):

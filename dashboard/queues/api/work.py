@@ -5,10 +5,10 @@ from __future__ import annotations
 from ninja import Schema
 from pydantic import Field
 
-from brokers.findings.health.text.work import get_queue_work
 from brokers.metrics.consumer_states.pace_store import WorkSource
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
+from brokers.status.text.work import get_queue_work
 from dashboard.core.api.schemas import Moment, format_timestamp
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 
 from brokers.core.text.queue_links import build_queue_list_url
-from brokers.findings.health.queue_capacity import find_reached_length_limit
-from brokers.findings.health.text.overflow import describe_full_queue
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
+from brokers.status.queue_capacity import find_reached_length_limit
+from brokers.status.text.overflow import describe_full_queue
 from dashboard.common.lists.cell_cache import CellCache
 from dashboard.common.lists.columns import StaticCell, Tag
 from dashboard.common.metrics import cell_builders

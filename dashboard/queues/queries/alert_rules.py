@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from operator import attrgetter
 
-from brokers.alerts.compiled_rule import load_enabled_rules
 from brokers.alerts.models import Rule
-from brokers.alerts.selection import build_scope, build_scope_matcher
+from brokers.alerts.rules.compiled_rule import load_enabled_rules
+from brokers.alerts.rules.selection import build_scope, build_scope_matcher
 from brokers.alerts.text.effective_threshold import describe_effective_threshold
 from brokers.alerts.text.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
 from brokers.metrics.series.metrics import Kind

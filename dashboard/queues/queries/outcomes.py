@@ -6,12 +6,12 @@ import math
 
 from msgspec.structs import replace
 
+from brokers.detection.analysis.failure_text import describe_dead_letter_destination, format_names, format_period
 from brokers.findings.current import get_current_findings
 from brokers.findings.faults import LOSS_CODES
-from brokers.findings.health.outcomes import Outcomes, get_queue_outcomes
-from brokers.findings.health.queue_capacity import get_length_limit
-from brokers.findings.health.text.failures import describe_dead_letter_destination, format_names, format_period
 from brokers.rabbitmq.dead_letters.routes import Reason
+from brokers.status.outcomes import Outcomes, get_queue_outcomes
+from brokers.status.queue_capacity import get_length_limit
 from dashboard.common.metrics.cell_builders import build_count_cell
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import Cell, Cells

@@ -10,13 +10,13 @@ from functools import cached_property, partial
 import numpy as np
 
 from brokers.core.text import formats
-from brokers.findings.health.queue_capacity import find_reached_length_limit
-from brokers.findings.health.text.overflow import describe_full_queue
-from brokers.findings.health.text.work import describe_work, get_queue_work
 from brokers.metrics.collected import get_value_with_collected
 from brokers.metrics.consumer_states.evidence import ConsumerStateMetrics
 from brokers.metrics.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.metrics.series.metrics import Kind
+from brokers.status.queue_capacity import find_reached_length_limit
+from brokers.status.text.overflow import describe_full_queue
+from brokers.status.text.work import describe_work, get_queue_work
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.charts.queries.series import ChartTarget, read_chart_series

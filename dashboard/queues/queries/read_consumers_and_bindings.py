@@ -17,9 +17,8 @@ from urllib.parse import urlencode
 
 from brokers.core import clock
 from brokers.core.severity import Severity
+from brokers.detection.analysis.snapshot import is_reported_as_stuck
 from brokers.findings.current import get_current_findings
-from brokers.findings.health.analysis import is_reported_as_stuck
-from brokers.findings.health.text.work import get_queue_work
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.management.client import Management
@@ -30,6 +29,7 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.read_cache import ReadCache
+from brokers.status.text.work import get_queue_work
 from dashboard.common.metrics.facts import get_brokers
 from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.common.queues.visible_queue import VisibleQueue

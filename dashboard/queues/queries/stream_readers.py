@@ -13,10 +13,10 @@ from itertools import groupby
 import msgspec
 
 from brokers.core.text import formats
-from brokers.findings.health.streams import ReaderLag, ReaderStatus, list_reader_lags, load_stream_summary
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.responses.streams import StreamReader, StreamReaderSummary
+from brokers.status.streams import ReaderLag, ReaderStatus, list_reader_lags, load_stream_summary
 
 READERS_SHOWN = 200
 

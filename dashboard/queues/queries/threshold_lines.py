@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import msgspec
 
 from brokers.alerts.text.words import format_value_or_threshold
-from brokers.problems.incidents.problem import AlertReport
+from brokers.problems.problem import AlertReport
 from dashboard.charts.plots.figures import WAITING, ChartDefinition, Threshold
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queues.queries.status import QueueStatus

@@ -6,8 +6,8 @@ from django.conf import settings
 from django.urls import reverse
 
 from brokers.alerts.models import Channel
-from brokers.alerts.public_url import build_notification_link
 from brokers.core.text import formats
+from brokers.notifications.text.public_url import build_notification_link
 from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
 from dashboard.problems.system.channels import list_enabled_channels

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from django.urls import reverse
 
-from brokers.findings.health.details import decode_object_detail
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail
+from brokers.status.details import decode_object_detail
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules

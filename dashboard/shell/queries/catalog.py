@@ -17,10 +17,10 @@ from brokers.access.models import AccessSeen
 from brokers.access.records import RecordKind
 from brokers.alerts.models import Rule
 from brokers.core.text.queue_links import build_exchange_url, build_queue_list_url, build_queue_url
-from brokers.findings.health.details import decode_object_detail
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
+from brokers.status.details import decode_object_detail
 from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.links.connections import build_client_url

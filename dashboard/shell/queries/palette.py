@@ -11,9 +11,9 @@ from itertools import islice
 from django.urls import reverse
 
 from brokers.core.text import formats
-from brokers.findings.health.details import decode_object_detail
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import ExchangeDetail
+from brokers.status.details import decode_object_detail
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import list_favorites_and_saved_views
 from dashboard.accounts.rights import Permission, Rights

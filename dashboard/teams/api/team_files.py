@@ -8,7 +8,7 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
 from pydantic import Field
 
-from brokers.alerts.rule_import import summarize_difference
+from brokers.alerts.files.rule_import import summarize_difference
 from brokers.teams import teams_file
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role

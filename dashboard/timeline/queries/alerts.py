@@ -8,11 +8,11 @@ from itertools import groupby, islice
 
 from django.db.models import Case, F, Q, When
 
-from brokers.alerts.links import get_alerts_url
 from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.core.large_tables import iter_in_pages, match_unindexed
 from brokers.findings.models import Occurrence
+from brokers.problems.links import get_alerts_url
 from brokers.registry.slots import BATCH
 from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import EventScope, EventSelection, TimelineTarget

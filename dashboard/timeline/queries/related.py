@@ -12,8 +12,8 @@ from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
 from brokers.findings.faults import COLLECTING_AMQP10, COLLECTING_STOPPED, DAMAGED, POLICY_COPY, SHORTER_RETENTION
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
-from brokers.problems.incidents.queue_incidents import is_failing_work
+from brokers.problems.problem import Problem
+from brokers.problems.queue_incidents import is_failing_work
 from brokers.rabbitmq.policies.vhost import is_limit_policy
 from brokers.timeline import compare
 from brokers.timeline.models import AffectedObject

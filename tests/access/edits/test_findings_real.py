@@ -11,7 +11,7 @@ import pytest
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.access.usage.store import ActivityKey
-from brokers.problems.detection.detectors.permissions import find_permission_problems
+from brokers.detection.detectors.permissions import find_permission_problems
 from tests.access.edits.conftest import BrokerSandbox
 from tests.access.test_typos import QUEUES, TYPOS
 from tests.access.usage.conftest import observe

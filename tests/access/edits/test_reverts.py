@@ -7,7 +7,7 @@ import pytest
 from brokers.access.models import AccessChange
 from brokers.access.revert_findings import iter_revert_findings
 from brokers.core import clock
-from brokers.problems.detection.detectors.permissions import find_permission_problems
+from brokers.detection.detectors.permissions import find_permission_problems
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.access.actions.accepted_risks import accept_risks
 from dashboard.access.queries.findings import split_open_and_accepted_findings

@@ -17,8 +17,8 @@ from brokers.access.accepted_risks import AcceptedRisk
 from brokers.access.analysis.all_findings import compute_all_security_findings
 from brokers.access.analysis.index import PermissionIndex
 from brokers.core.severity import Severity
+from brokers.detection.detectors import permissions
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.detectors import permissions
 from brokers.rabbitmq.permissions.findings import AccessFinding, audit_permissions
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from brokers.registry.models import Broker

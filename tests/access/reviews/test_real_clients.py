@@ -19,7 +19,7 @@ from brokers.access.usage.evidence import read_refused_operations, read_user_act
 from brokers.access.usage.listener import listen_in_background
 from brokers.access.usage.settings import disable_listener, enable_listener
 from brokers.core.clock import now_ms
-from brokers.problems.detection.detectors.narrowing import find_access_problems
+from brokers.detection.detectors.narrowing import find_access_problems
 from brokers.registry.models import Broker
 from tests.access.edits.conftest import apply
 from tests.access.usage.conftest import add_user, connect_as

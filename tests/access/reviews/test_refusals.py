@@ -11,9 +11,9 @@ from brokers.access.usage.operations import AMQP_091, UsageSource
 from brokers.access.usage.store import ActivityKey
 from brokers.core.clock import now_ms
 from brokers.core.severity import Severity
+from brokers.detection.detectors.narrowing import find_access_problems
 from brokers.findings.faults import ACCESS_REFUSED
 from brokers.findings.finding import Finding
-from brokers.problems.detection.detectors.narrowing import find_access_problems
 from brokers.teams.models import Team
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import apply

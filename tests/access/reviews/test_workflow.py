@@ -16,8 +16,8 @@ from brokers.access.usage import coverage
 from brokers.access.usage.evidence import read_refused_operations
 from brokers.access.usage.operations import AMQP_091, UsageSource
 from brokers.core.clock import now_ms
-from brokers.problems.detection.detectors.narrowing import find_access_problems
-from brokers.problems.detection.registry import get_detectors
+from brokers.detection.detectors.narrowing import find_access_problems
+from brokers.detection.registry import get_detectors
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING

@@ -11,7 +11,7 @@ from django.core.management import call_command
 
 from brokers.access.definitions import fetch_users_and_permissions
 from brokers.access.live_reading import fetch_live_access
-from brokers.problems.detection.detectors.permissions import find_permission_problems
+from brokers.detection.detectors.permissions import find_permission_problems
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
 from tests.support.traffic.stream_reader import StalledStream

@@ -21,7 +21,7 @@ from brokers.access.reviews.lifecycle import NewReview, start_review
 from brokers.access.trials.lifecycle import start_trial
 from brokers.alerts.silences import create_silence
 from brokers.core.clock import HOUR_MS, now_ms
-from brokers.findings.health.models import Expectation
+from brokers.findings.expected.models import Expectation
 from brokers.findings.models import SystemProblem
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import write_segments

@@ -6,11 +6,11 @@ import time
 
 from django.db import transaction
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
+from brokers.detection.after_poll import detect_after_poll
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
-from brokers.problems.detection.after_poll import detect_after_poll
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.models import Broker
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from brokers.alerts.channels.services import decrypt_settings
 from brokers.alerts.models import Channel
+from brokers.notifications.channels.services import decrypt_settings
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.models import Channel, Rule
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.channels.address_guard import parse_networks
 from brokers.teams.models import Team
 from brokers.teams.routing import list_general_channels
 from dashboard.accounts.models import AuditEntry, Role

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
-from brokers.alerts.rule_warnings import find_threshold_warning, list_rule_warnings
+from brokers.alerts.rules.document import RuleDocument, document_to_rule
+from brokers.alerts.rules.warnings import find_threshold_warning, list_rule_warnings
 from brokers.core.text.formats import format_percent
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import QueueDetail

@@ -5,16 +5,16 @@ import json
 import re
 from fnmatch import fnmatchcase
 
-from brokers.alerts.compiled_rule import is_alertable_metric
-from brokers.alerts.document import document_to_rule, dump_rule_document
-from brokers.alerts.import_file import read_import_file
-from brokers.alerts.prometheus.convert import convert_rules
-from brokers.alerts.prometheus.equivalents import BUILT_IN_RULES
-from brokers.alerts.prometheus.globs import convert_regex
-from brokers.alerts.prometheus.metrics import FD_ALARM, HEAD_TIMESTAMP, METRICS
-from brokers.alerts.prometheus.sources import SourceRule
-from brokers.alerts.rules_file import dump_rules, read_rules
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.files.import_file import read_import_file
+from brokers.alerts.files.prometheus.convert import convert_rules
+from brokers.alerts.files.prometheus.equivalents import BUILT_IN_RULES
+from brokers.alerts.files.prometheus.globs import convert_regex
+from brokers.alerts.files.prometheus.metrics import FD_ALARM, HEAD_TIMESTAMP, METRICS
+from brokers.alerts.files.prometheus.sources import SourceRule
+from brokers.alerts.files.rules_file import dump_rules, read_rules
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.compiled_rule import is_alertable_metric
+from brokers.alerts.rules.document import document_to_rule, dump_rule_document
 from tests.support.cases import all_cases
 
 

@@ -6,8 +6,8 @@ from textwrap import indent
 import pytest
 import yaml
 
-from brokers.alerts.import_file import read_import_file
-from brokers.alerts.rules_file import RulesFileError
+from brokers.alerts.files.import_file import read_import_file
+from brokers.alerts.files.rules_file import RulesFileError
 from tests.support.cases import all_cases
 
 RULES = """\

@@ -6,10 +6,10 @@ from itertools import accumulate, cycle, takewhile
 import pytest
 
 from benchmarks.support.prometheus import Prometheus
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.import_file import prepare_import
+from brokers.alerts.evaluation.evaluate import evaluate_rules
+from brokers.alerts.files.import_file import prepare_import
+from brokers.alerts.files.rule_import import import_rules
 from brokers.alerts.models import Alert
-from brokers.alerts.rule_import import import_rules
 from tests.alerts.histories import EVERY_MS, START, declare, poll
 from tests.support.builders import make_broker
 

@@ -4,10 +4,10 @@ import pika
 import pytest
 import requests
 
-from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.import_file import prepare_import
+from brokers.alerts.evaluation.evaluate import evaluate_rules
+from brokers.alerts.files.import_file import prepare_import
+from brokers.alerts.files.rule_import import import_rules
 from brokers.alerts.models import Alert
-from brokers.alerts.rule_import import import_rules
 from tests.alerts.prometheus_rules.test_conversion import expand
 from tests.brokers.polling.conftest import read, register, tick
 from tests.support.rabbitmq.own_broker import run_own_broker

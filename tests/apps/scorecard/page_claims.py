@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_queue import find_queue

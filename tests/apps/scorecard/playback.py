@@ -18,19 +18,19 @@ from typing import Any
 import pytest
 from django.test import Client, override_settings
 
-from brokers.alerts.delivery import courier
 from brokers.core.decoders import warm_up_msgspec_decoders
+from brokers.detection.after_poll import detect_after_poll
 from brokers.jobs.periodic.runner import is_task_due, run_task
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.notifications.delivery import courier
 from brokers.polling import claims, tasks
 from brokers.polling.models import PollState
-from brokers.problems.detection.after_poll import detect_after_poll
-from brokers.problems.tasks import poll
 from brokers.rabbitmq.http import client as http
 from brokers.registry import services
+from brokers.tasks import poll
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.tokens import create_token

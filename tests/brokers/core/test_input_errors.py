@@ -14,7 +14,7 @@ from pydantic import Field, TypeAdapter, ValidationError
 from pydantic_core import ErrorType
 
 from brokers.access.plans.edits import EditError, parse_edits
-from brokers.alerts.rules_file import RulesFileError, read_rules
+from brokers.alerts.files.rules_file import RulesFileError, read_rules
 from brokers.core.text.field_errors import describe_msgspec_error, describe_pydantic_error
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases

@@ -9,8 +9,8 @@ import json
 import pytest
 import zstandard
 
-from brokers.alerts.channels.checks import get_ca_certificate_error
 from brokers.core.text_encoding import MAX_DEPTH, FileError, decode_text, parse_json, read_json, split_lines
+from brokers.notifications.channels.checks import get_ca_certificate_error
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import tls
 from tests.support.cases import all_cases

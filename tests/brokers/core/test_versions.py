@@ -6,17 +6,17 @@ from contextlib import suppress
 import pytest
 from django.db import connection, transaction
 
-from brokers.alerts.compiled_rule import load_enabled_rules
+from brokers.alerts.rules.compiled_rule import load_enabled_rules
 from brokers.core.clock import now_ms
 from brokers.core.versions import check_caches_once
+from brokers.detection import after_poll
+from brokers.detection.expectations.storage import delete_expectations, replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.health.models import Expectation
+from brokers.findings.expected.models import Expectation
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection import after_poll
-from brokers.problems.detection.expectations.storage import delete_expectations, replace_expectation
-from brokers.problems.tasks import track
 from brokers.registry.details import QueueDetail
+from brokers.tasks import track
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

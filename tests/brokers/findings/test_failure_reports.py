@@ -8,15 +8,15 @@ from collections import Counter
 import pytest
 
 from brokers.alerts.backtest import run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Notification
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import RuleDocument, document_to_rule
 from brokers.core.by_broker import clear_broker_caches
 from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_queue_url
+from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.findings.current import get_current_findings
-from brokers.findings.health.analysis import analyze_snapshot
-from brokers.findings.health.models import NewestOnly
+from brokers.findings.expected.models import NewestOnly
 from brokers.messages.reading.queue_lock import lock_queue
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
@@ -24,8 +24,8 @@ from brokers.metrics.series.codec import Snapshot, Table, decode_snapshot
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.store import save_snapshot
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.compose import create_due_notifications
+from brokers.problems.tracking import record_new_and_resolved_problems
 from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex, ObjectName

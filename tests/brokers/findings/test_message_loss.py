@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.findings.health.message_loss import compute_loss_rates
+from brokers.detection.analysis.message_loss import compute_loss_rates
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind

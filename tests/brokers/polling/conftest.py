@@ -9,13 +9,13 @@ import msgspec
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.detection.after_poll import detect_after_poll
 from brokers.metrics.series import store
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, poll
 from brokers.polling.definitions import refresh as definitions
 from brokers.polling.models import PollState
-from brokers.problems.detection.after_poll import detect_after_poll
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry import services, slots
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail

@@ -13,7 +13,6 @@ import pytest
 from django.db import connection
 
 from brokers.core.clock import now_ms
-from brokers.findings.health.broker_facts import BrokerFacts, load_broker_facts
 from brokers.metrics.series.early_depths import merge_early_depths
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot
@@ -22,6 +21,7 @@ from brokers.polling.models import PollState
 from brokers.polling.snapshot.events import decode_polled_broker
 from brokers.polling.steps import early_depths, fetch
 from brokers.registry.models import Broker
+from brokers.status.broker_facts import BrokerFacts, load_broker_facts
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.shell.live.snapshot_watcher import DatabaseState, find_changed_brokers, read_database_state

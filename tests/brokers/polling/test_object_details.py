@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
-from brokers.findings.health.details import get_queue_traits
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import convert_definitions_to_object_details
 from brokers.rabbitmq.management.structs import Binding, Policy, Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject, ObjectName
+from brokers.status.details import get_queue_traits
 from tests.support.cases import all_cases
 
 CATCH_ALL = Policy(

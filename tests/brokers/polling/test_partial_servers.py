@@ -14,7 +14,7 @@ from brokers.polling import poll
 from brokers.polling.models import PollState
 from brokers.polling.responses import costs
 from brokers.polling.state import Condition, get_broker_state
-from brokers.problems.incidents.broker_problems import load_broker_problems
+from brokers.problems.broker_problems import load_broker_problems
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.brokers.polling.conftest import Poll, load_detail, load_directory, load_latest_snapshot

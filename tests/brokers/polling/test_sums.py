@@ -12,7 +12,7 @@ from typing import Any
 import pika
 import pytest
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Rule
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.metrics import Kind
@@ -244,7 +244,7 @@ def test_cluster_totals_include_queues_on_all_nodes(
     firing = list(Alert.objects.filter(rule__in=rules, ended_ms=None).values_list("pk", flat=True))
     assert len(firing) == 2
     # One known value below the threshold would now resolve an alert.
-    monkeypatch.setattr("brokers.alerts.condition.SETTLES_MS", 0)
+    monkeypatch.setattr("brokers.alerts.evaluation.condition.SETTLES_MS", 0)
 
     local_cluster.kill(3)
     lost = local_cluster.nodes[2].node

@@ -5,7 +5,6 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.findings.health.loss_evidence import bound_losses
 from brokers.metrics.exits.losses import find_losses
 from brokers.metrics.exits.readings import extract_reading
 from brokers.metrics.exits.routes import build_exit_routes
@@ -15,6 +14,7 @@ from brokers.polling.responses.streams import TappedStream
 from brokers.polling.responses.types import Scrape
 from brokers.polling.snapshot.taps import subtract_tap_consumers
 from brokers.polling.steps.snapshot import find_new_object_names
+from brokers.status.loss_evidence import bound_losses
 from tests.brokers.polling.test_snapshot_build import RUNNING, build_test_snapshot, make_label_cache, make_node_samples
 
 TAP = "warren.tap.0123abcd"

@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[3]
 REGISTERED = {f"{field.model}.{field.column}" for field in ENCRYPTED_FIELDS}
 # Where the result of each call that encrypts or signs is stored. None: it lasts no longer than a page or session.
 DESTINATIONS = {
-    "brokers/alerts/channels/services.py": ["alerts.Channel.sealed"],
+    "brokers/notifications/channels/services.py": ["alerts.Channel.sealed"],
     "brokers/messages/cipher.py": ["letters.Scan.sealed_key", "letters.ArchiveKey.sealed_key"],
     "brokers/messages/replay/attachment.py": ["letters.ReplayEdit.sealed"] * 2,
     "brokers/jobs/uploads.py": ["jobs.UploadPart.sealed"],

@@ -12,7 +12,7 @@ import pytest
 from asgiref.sync import async_to_sync
 from django.core.management import call_command
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.messages.archive import archiving
 from brokers.metrics.registry import list_metrics
 from brokers.metrics.series.metrics import Kind

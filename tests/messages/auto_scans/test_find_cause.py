@@ -6,11 +6,11 @@ import pytest
 from brokers.alerts.models import Alert, AlertPhase
 from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.findings.health.problem import Code
+from brokers.findings.codes import Code
 from brokers.findings.models import Occurrence
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.models import Scan, ScanGroup
-from brokers.problems.incidents.tracking import record_new_and_resolved_problems
+from brokers.problems.tracking import record_new_and_resolved_problems
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows

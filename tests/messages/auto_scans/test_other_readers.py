@@ -5,6 +5,7 @@ from __future__ import annotations
 import pika
 import pytest
 
+from brokers.detection.detectors.stopped_collecting import DETECTOR
 from brokers.messages.auto_scans.collecting import checks, clients, monitor
 from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
 from brokers.messages.auto_scans.collecting.session import Session
@@ -12,7 +13,6 @@ from brokers.messages.auto_scans.models import AutoScanSchedule, CollectedQueue
 from brokers.messages.models import ArchiveSettings
 from brokers.messages.peek import peeking
 from brokers.messages.replay.spec import Target
-from brokers.problems.detection.detectors.stopped_collecting import DETECTOR
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.auto_scans.site import Site
 from tests.messages.auto_scans.test_collecting import QUEUE, get_reason, read_archive, wait_for_depth

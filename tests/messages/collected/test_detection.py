@@ -5,12 +5,12 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Rule
 from brokers.core.by_broker import clear_broker_caches
 from brokers.core.clock import now_ms
+from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.findings.endings import End, find_endings
-from brokers.findings.health.analysis import analyze_snapshot
 from brokers.findings.models import DetectorRecord
 from brokers.findings.storage import load_findings
 from brokers.messages.archive.contents import erase_messages

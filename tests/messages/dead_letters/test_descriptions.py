@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.findings.health.text import dead_letter_routes as descriptions
 from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.registry.details import QueueDetail
+from brokers.status.text import dead_letter_routes as descriptions
 
 TO_DLX = "they are routed to the exchange dlx (set by the policy p), which"
 LOOP = "the dead-letter route is a loop"

@@ -8,7 +8,7 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from brokers.problems.detection.registry import get_detectors
+from brokers.detection.registry import get_detectors
 from dashboard.accounts.models import Role
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user

@@ -6,13 +6,13 @@ import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
 from brokers.core import clock
+from brokers.detection.detectors import disappearances
 from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek.peeking import peek_queue
 from brokers.messages.reading import queue_lock
 from brokers.messages.replay import run
 from brokers.messages.replay.spec import Target
-from brokers.problems.detection.detectors import disappearances
 from brokers.rabbitmq.amqp10 import codec, session
 from brokers.rabbitmq.errors import BrokerError
 from dashboard.accounts.models import AuditEntry

@@ -7,13 +7,13 @@ import pika
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
+from brokers.detection.registry import get_detectors
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.groups import compute_group
 from brokers.messages.replay.preview.dry_run import dry_run_replay
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
-from brokers.problems.detection.registry import get_detectors
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
 from dashboard.messages.queries.group_list import build_group_rows

@@ -5,6 +5,7 @@ import json
 import pika
 import pytest
 
+from brokers.detection.registry import get_detectors
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Scan
 from brokers.messages.replay.attachment import Attachment
@@ -12,7 +13,6 @@ from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Edit, MessageSelection, Spec
 from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import iter_undo_copies
-from brokers.problems.detection.registry import get_detectors
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
 from tests.messages.auto_scans.site import poll_now

@@ -11,11 +11,11 @@ import cbor2
 import pytest
 
 from brokers.core.clock import now_ms
+from brokers.detection.clients.drop_counts import Traffic, attribute_drops
 from brokers.messages.content.models import DecodingRule, MaskingRule
 from brokers.messages.models import TapSlot
 from brokers.messages.tap import consumer, running
 from brokers.messages.tap.slots import MAX_TAPS, list_tapped_vhosts
-from brokers.problems.detection.clients.drop_counts import Traffic, attribute_drops
 from brokers.rabbitmq.definitions.document import read_definitions
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import get_command_line_actor

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.problems.detection.detectors import unroutable
+from brokers.detection.detectors import unroutable
 from tests.problems.expected.shop import MANAGEMENT, Shop
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from brokers.detection.detectors import unroutable
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.detectors import unroutable
 from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import ObjectName, assign_object_ids
 from dashboard.accounts.rights import Role

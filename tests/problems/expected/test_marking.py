@@ -8,11 +8,11 @@ import pytest
 from django.core.management import call_command
 from msgspec.structs import replace
 
-from brokers.alerts.rules_file import RulesFileError
+from brokers.alerts.files.rules_file import RulesFileError
 from brokers.core.severity import Severity
+from brokers.findings.expected.levels import suggest_upper_level
+from brokers.findings.expected.models import Expectation
 from brokers.findings.finding import Finding
-from brokers.findings.health.models import Expectation
-from brokers.findings.levels import suggest_upper_level
 from brokers.findings.models import Occurrence
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.teams_file import dump_teams, read_teams

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from brokers.core.severity import Severity
+from brokers.findings.expected.models import Expectation
 from brokers.findings.faults import ProblemIdentity
 from brokers.findings.finding import Finding
-from brokers.findings.health.models import Expectation
 from brokers.findings.models import Occurrence
 from tests.support.warren.detectors import store_findings
 from tests.support.warren.pages import Page

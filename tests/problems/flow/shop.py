@@ -8,11 +8,11 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from brokers.detection.detector import Context, Detector, Result
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
-from brokers.problems.detection.detector import Context, Detector, Result
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue, Vhost
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.slots import KnownObject

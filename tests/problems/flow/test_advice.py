@@ -11,14 +11,14 @@ from brokers.access.usage.models import UsageState
 from brokers.access.usage.operations import UsageOperation
 from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
 from brokers.core.clock import now_ms
+from brokers.detection.analysis.snapshot import is_reported_as_stuck
 from brokers.findings.current import get_current_findings
-from brokers.findings.health.analysis import is_reported_as_stuck
 from brokers.metrics.consumer_states.pace_store import save_learned_paces
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.codec import Table
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.wording import describe_finding
+from brokers.problems.wording import describe_finding
 from brokers.registry.details import QueueDetail
 from tests.problems.support import store_poll
 from tests.support.builders import make_broker, snapshot_queue

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from brokers.problems.detection.detectors.links import DETECTOR
+from brokers.detection.detectors.links import DETECTOR
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.links import FederationLinkInfo, ShovelInfo, ShovelParameter
 from tests.problems.flow.shop import Shop
@@ -111,7 +111,7 @@ def test_nothing_is_requested_without_the_plugins(shop, api):
 def test_a_lasting_shovel_that_may_have_lost_its_status_is_reported(
     shop, api, play, monkeypatch, release, tag, first, is_reported
 ):
-    monkeypatch.setattr("brokers.problems.detection.detectors.links.fetch.load_release", lambda _: release)
+    monkeypatch.setattr("brokers.detection.detectors.links.fetch.load_release", lambda _: release)
     api.whoami.return_value.tag_set = {tag}
     play(30, *first)
     play(120, RUNNING)

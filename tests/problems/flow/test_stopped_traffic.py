@@ -9,9 +9,9 @@ from brokers.access.usage.models import CoveredPeriod, UsageState
 from brokers.access.usage.operations import UsageOperation
 from brokers.access.usage.store import ActivityBatch, ActivityKey, save_batch
 from brokers.core.severity import Severity
+from brokers.detection.detectors.stopped_traffic import DETECTOR
 from brokers.findings.finding import Finding
 from brokers.polling.models import BrokerEvent
-from brokers.problems.detection.detectors.stopped_traffic import DETECTOR
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.cluster import AuthAttempts
 from brokers.rabbitmq.management.structs import Policy

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
+from brokers.detection.detectors.streams import DETECTOR
 from brokers.findings.current import get_current_findings
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.consumer_states.streams.columns import correct_consumer_states, find_stopped_readings
@@ -14,7 +15,6 @@ from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
 from brokers.polling.responses.streams import StreamReaderSummary, encode_stream_consumers
-from brokers.problems.detection.detectors.streams import DETECTOR
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.detection.clients.drop_causes import Routing, read_vanished_queues
+from brokers.detection.detectors.links import DETECTOR
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import convert_definitions_to_object_details
-from brokers.problems.detection.clients.drop_causes import Routing, read_vanished_queues
-from brokers.problems.detection.detectors.links import DETECTOR
 from brokers.rabbitmq.management.structs import Binding, Queue
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject

@@ -1,7 +1,7 @@
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.delivery import courier
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.delivery import courier
 from tests.alerts.receivers import http_receiver
 from tests.problems.isolation.scene import Scene
 from tests.support.waiting import scale_timeout

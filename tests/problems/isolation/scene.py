@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import threading
 
-from brokers.alerts.delivery import courier
 from brokers.core.clock import now_ms
+from brokers.detection.after_poll import detect_after_poll
 from brokers.findings.models import Occurrence, SystemProblem
 from brokers.findings.system import list_system_problems
 from brokers.jobs.periodic import parts
@@ -14,8 +14,8 @@ from brokers.jobs.periodic.watchdog import check_running_tasks
 from brokers.messages.auto_scans.models import AutoScanQueue
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.signals import snapshot_stored
-from brokers.problems.detection.after_poll import detect_after_poll
-from brokers.problems.notifications.schedule import DELIVER, TRACK
+from brokers.notifications.delivery import courier
+from brokers.notifications.schedule import DELIVER, TRACK
 from brokers.registry.details import NodeDetail
 from brokers.teams.models import Team
 from dashboard.problems.system.self_check import check_faults

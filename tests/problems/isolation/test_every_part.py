@@ -5,26 +5,26 @@ from dataclasses import replace
 import pytest
 
 from brokers.alerts.apps import RULE_PART
-from brokers.alerts.delivery import FORMATTING_PART
-from brokers.alerts.evaluate import PREFETCH_PART
-from brokers.alerts.message import DETAILS_UNAVAILABLE
-from brokers.alerts.optional_text import OptionalText
+from brokers.alerts.evaluation.evaluate import PREFETCH_PART
 from brokers.core.severity import Severity
+from brokers.detection.detector import Result, Schedule
+from brokers.detection.expectations.review import EXPECTATIONS_PART
+from brokers.detection.registry import get_detectors, list_detectors
 from brokers.findings.endings import ENDINGS_PART
 from brokers.findings.finding import Finding
-from brokers.findings.health.broker_facts import STATE_PART
-from brokers.findings.health.steps import Step
 from brokers.findings.models import Occurrence
-from brokers.problems.detection.detector import Result, Schedule
-from brokers.problems.detection.expectations.review import EXPECTATIONS_PART
-from brokers.problems.detection.registry import get_detectors, list_detectors
-from brokers.problems.incidents.broker_problems import ESSENTIAL_PARTS, ListPart
-from brokers.problems.incidents.tracking import ACKNOWLEDGMENTS_PART, HISTORY_PART
-from brokers.problems.notifications.audience import TEAMS_PART
-from brokers.problems.notifications.compose import ROUTING_PART
-from brokers.problems.notifications.firing import SUPPRESSION_PART
-from brokers.problems.notifications.resolutions import RESOLUTION_PART
-from brokers.problems.notifications.schedule import TRACK
+from brokers.notifications.compose import ROUTING_PART
+from brokers.notifications.delivery import FORMATTING_PART
+from brokers.notifications.message import DETAILS_UNAVAILABLE
+from brokers.notifications.routing.audience import TEAMS_PART
+from brokers.notifications.routing.firing import SUPPRESSION_PART
+from brokers.notifications.routing.resolutions import RESOLUTION_PART
+from brokers.notifications.schedule import TRACK
+from brokers.problems.broker_problems import ESSENTIAL_PARTS, ListPart
+from brokers.problems.optional_text import OptionalText
+from brokers.problems.tracking import ACKNOWLEDGMENTS_PART, HISTORY_PART
+from brokers.status.broker_facts import STATE_PART
+from brokers.status.steps import Step
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.schedule import TASKS
 from tests.alerts.rows import make_rule

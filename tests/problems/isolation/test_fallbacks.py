@@ -5,13 +5,15 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from brokers.alerts.channels import services
-from brokers.alerts.channels.webhook import template
-from brokers.alerts.delivery import attempt_delivery
-from brokers.alerts.message import DETAILS_UNAVAILABLE, AlertedObject, Message
 from brokers.alerts.models import Alert, Rule
-from brokers.findings.health import analysis, queues, summary
+from brokers.detection.analysis import queue_groups
+from brokers.detection.analysis import snapshot as analysis
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.notifications.channels import services
+from brokers.notifications.channels.webhook import template
+from brokers.notifications.delivery import attempt_delivery
+from brokers.notifications.message import DETAILS_UNAVAILABLE, AlertedObject, Message
+from brokers.status import summary
 from dashboard.accounts.models import Role
 from tests.alerts.receivers import mail_receiver
 from tests.alerts.rows import NOW, make_rule, make_webhook
@@ -39,7 +41,7 @@ def test_other_detectors_notify_and_resolve_while_one_fails(clock, client, monke
     client.force_login(make_user("vera", Role.VIEWER))
 
     with monkeypatch.context() as patch:
-        patch.setattr(queues, "group_queues_by_consumer_problem", crash)
+        patch.setattr(queue_groups, "group_queues_by_consumer_problem", crash)
         cluster.faults = {"b": "alarm"}
         assert [one.rule for one in cluster.run(260, step=130)["ops"]] == ["Memory alarm"]
         cluster.faults = {}
@@ -54,10 +56,10 @@ def test_other_detectors_notify_and_resolve_while_one_fails(clock, client, monke
 @pytest.mark.parametrize(
     ("function", "label"),
     [
-        ("brokers.findings.health.queues.group_queues_by_consumer_problem", "Consumer check"),
-        ("brokers.findings.health.broker_facts.get_latest_snapshot", "Latest metrics"),
-        ("brokers.findings.health.broker_facts.get_broker_state", "Broker state"),
-        ("brokers.problems.incidents.broker_problems.get_current_findings", "Detected problem list"),
+        ("brokers.detection.analysis.queue_groups.group_queues_by_consumer_problem", "Consumer check"),
+        ("brokers.status.broker_facts.get_latest_snapshot", "Latest metrics"),
+        ("brokers.status.broker_facts.get_broker_state", "Broker state"),
+        ("brokers.problems.broker_problems.get_current_findings", "Detected problem list"),
     ],
 )
 def test_pages_do_not_claim_no_problems_while_a_check_fails(client, monkeypatch, function, label):
@@ -77,7 +79,7 @@ def test_rules_that_crash_do_not_stop_a_later_rule(clock, monkeypatch):
     make_rule("Unreadable", kind="unknown", changed_ms=clock.now_ms)
     make_rule("Crashing", measure="losing_messages", above=0)
     make_rule("Backlog", measure="ready", above=10)
-    monkeypatch.setattr("brokers.alerts.rule_values.compute_problem_flags", crash)
+    monkeypatch.setattr("brokers.alerts.values.rule_values.compute_problem_flags", crash)
     cluster = Cluster(clock)
     cluster.faults = {"pay.a": "stopped"}
     cluster.run(30)
@@ -89,7 +91,7 @@ def test_incomplete_analysis_is_repeated_without_a_new_poll(clock, monkeypatch):
     snapshot = get_latest_snapshot(store_poll(queue_without_consumers("/", "orders")).pk)
     summary.clear_summary_cache(snapshot.broker_id)
     with monkeypatch.context() as patch:
-        patch.setattr(queues, "group_queues_by_consumer_problem", crash)
+        patch.setattr(queue_groups, "group_queues_by_consumer_problem", crash)
         assert analysis.analyze_snapshot(snapshot).queues == ()
     clock.advance(30)
     assert [group.largest for group in analysis.analyze_snapshot(snapshot).queues] == ["orders"]

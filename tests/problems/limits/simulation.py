@@ -8,10 +8,10 @@ from unittest import mock
 import msgspec
 import numpy as np
 
+from brokers.detection.detector import Context
+from brokers.detection.detectors.limits import DETECTOR, inventory
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.detector import Context
-from brokers.problems.detection.detectors.limits import DETECTOR, inventory
 from brokers.rabbitmq.management.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.management.cluster import LimitsInfo
 from brokers.rabbitmq.management.structs import Queue

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.problems.detection.detectors.certificates import DETECTOR
+from brokers.detection.detectors.certificates import DETECTOR
 from brokers.registry import services
 from tests.support.builders import append_snapshot
 from tests.support.rabbitmq.own_broker import run_own_broker

@@ -5,14 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from brokers.alerts.links import get_problem_url
 from brokers.core import clock
 from brokers.core.severity import Severity
-from brokers.findings.finding import Finding
-from brokers.findings.models import DetectorRecord
-from brokers.metrics.series.metrics import Kind
-from brokers.polling.models import PollState
-from brokers.problems.detection.detectors.limits.state import (
+from brokers.detection.detectors.limits.state import (
     DETECTOR_NAME,
     LimitKey,
     Resource,
@@ -21,6 +16,11 @@ from brokers.problems.detection.detectors.limits.state import (
     Totals,
     Usage,
 )
+from brokers.findings.finding import Finding
+from brokers.findings.models import DetectorRecord
+from brokers.metrics.series.metrics import Kind
+from brokers.polling.models import PollState
+from brokers.problems.links import get_problem_url
 from dashboard.accounts.models import Role
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user

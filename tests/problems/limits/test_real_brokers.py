@@ -9,9 +9,9 @@ import pytest
 from pika.exceptions import AMQPError
 
 from brokers.access.change_detection import detect_access_changes
+from brokers.detection.detectors.limits import DETECTOR
+from brokers.detection.detectors.limits.state import State, Usage
 from brokers.findings.storage import load_detector_state
-from brokers.problems.detection.detectors.limits import DETECTOR
-from brokers.problems.detection.detectors.limits.state import State, Usage
 from brokers.registry import services
 from tests.brokers.polling.conftest import read, register, tick
 from tests.support.rabbitmq.own_broker import run_production_broker

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.detection.detectors.limits.findings import build_findings
+from brokers.detection.detectors.limits.state import Scope, State
 from brokers.findings.finding import Finding
-from brokers.problems.detection.detectors.limits.findings import build_findings
-from brokers.problems.detection.detectors.limits.state import Scope, State
 from tests.problems.limits.simulation import START_MS, Shop, simulate
 
 pytestmark = pytest.mark.django_db

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from brokers.detection.detector import Detector, Result
 from brokers.metrics.exits.readings import COUNTERS
 from brokers.metrics.series.metrics import DISCARDED, Kind
-from brokers.problems.detection.detector import Detector, Result
 from brokers.registry import slots
 from brokers.registry.details import QueueDetail, VhostDetail
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from brokers.detection.detectors import disappearances
 from brokers.polling.fetching.capability_cache import CachedCapabilities, encode_capabilities
 from brokers.polling.models import PollState
-from brokers.problems.detection.detectors import disappearances
 from brokers.timeline.models import ObservedChange
 from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.audit import get_command_line_actor

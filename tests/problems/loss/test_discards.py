@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from brokers.core.text.queue_links import build_queue_url
+from brokers.detection.detectors import dead_letter_routes, discards
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.polling.models import BrokerEvent
-from brokers.problems.detection.detectors import dead_letter_routes, discards
 from brokers.registry.details import QueueDetail, VhostDetail
 from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from brokers.detection.detectors import unroutable
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
-from brokers.problems.detection.detectors import unroutable
 from brokers.rabbitmq.management.structs import Binding, Exchange, Queue, Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.timeline.models import ObservedChange

@@ -2,9 +2,9 @@
 
 import pytest
 
+from brokers.detection.detectors import consumers, disappearances, discards
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.polling.models import BrokerEvent, PollState
-from brokers.problems.detection.detectors import consumers, disappearances, discards
 from brokers.timeline.models import ObservedChange
 from tests.problems.loss.support import ScriptedBroker
 from tests.support.builders import SnapshotObject

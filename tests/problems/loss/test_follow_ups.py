@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from brokers.alerts.links import get_problem_url
+from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
-from brokers.findings.expectations import Origin, build_expectation
-from brokers.findings.health.models import NewestOnly
+from brokers.findings.expected.matching import Origin, build_expectation
+from brokers.findings.expected.models import NewestOnly
 from brokers.findings.models import Occurrence
-from brokers.problems.detection.expectations.storage import replace_expectation
+from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook

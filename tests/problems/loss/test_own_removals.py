@@ -8,7 +8,7 @@ import pytest
 
 from brokers.access.plans.edits import parse_edits
 from brokers.access.plans.plan_storage import create_access_plan
-from brokers.problems.detection.detectors import disappearances
+from brokers.detection.detectors import disappearances
 from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker
 from tests.shell.api.conftest import make_api_client

@@ -8,13 +8,13 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.findings.health.loss_evidence import bound_losses
 from brokers.metrics.exits.losses import find_losses
 from brokers.metrics.exits.readings import extract_reading
 from brokers.metrics.exits.routes import build_exit_routes
 from brokers.metrics.series.codec import Snapshot, Table
 from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.registry.slots import KnownObject
+from brokers.status.loss_evidence import bound_losses
 from tests.brokers.findings.worked_queue import Workload, iter_polls
 
 pytestmark = pytest.mark.slow

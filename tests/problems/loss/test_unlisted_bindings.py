@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from brokers.detection.detectors import unroutable
 from brokers.metrics.exits.readings import COUNTERS
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.definitions.fetch import BrokerDefinitions
-from brokers.problems.detection.detectors import unroutable
 from brokers.rabbitmq.management.structs import Vhost
 from brokers.registry.details import ExchangeDetail, QueueDetail
 from brokers.timeline.recorder import record_changes

@@ -7,10 +7,10 @@ import math
 import pytest
 from django.urls import reverse
 
-from brokers.alerts.links import get_problem_url
+from brokers.detection.detectors import disappearances
 from brokers.findings.endings import End, find_endings
 from brokers.findings.models import Occurrence
-from brokers.problems.detection.detectors import disappearances
+from brokers.problems.links import get_problem_url
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.loss.support import ScriptedBroker

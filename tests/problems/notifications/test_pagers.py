@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from brokers.alerts.channels.services import create_channel
-from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
+from brokers.notifications.channels.services import create_channel
+from brokers.notifications.delivery import send_due_notifications
 from brokers.registry.selection import NameSelection
 from dashboard import schedule
 from tests.alerts.receivers import Receiver, status

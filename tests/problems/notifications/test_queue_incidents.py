@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 import pytest
 from msgspec.structs import replace
 
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
 from brokers.findings.models import Occurrence
-from brokers.problems.notifications.due_check import has_pending_notifications
+from brokers.notifications.due_check import has_pending_notifications
+from brokers.problems.links import get_problem_url
 from brokers.registry.selection import NameSelection
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook

@@ -8,10 +8,10 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from brokers.alerts.channels.services import create_channel
-from brokers.alerts.delivery import send_due_notifications
-from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Channel, Notification
+from brokers.notifications.channels.services import create_channel
+from brokers.notifications.delivery import send_due_notifications
+from brokers.problems.links import get_problem_url
 from dashboard.accounts.rights import Role
 from tests.alerts.receivers import http_receiver, mail_receiver, status
 from tests.alerts.rows import make_rule, make_webhook

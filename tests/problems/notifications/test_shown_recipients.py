@@ -9,12 +9,12 @@ from random import Random
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
-from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.silences import create_silence
 from brokers.alerts.weekly_hours import WeeklyHours
 from brokers.core.clock import HOUR_MS
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.delivery import send_due_notifications
 from brokers.registry.selection import NameSelection
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Role

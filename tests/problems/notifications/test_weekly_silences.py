@@ -4,15 +4,15 @@ import datetime as dt
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.causes import is_message_loss
-from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences, get_active_silences
 from brokers.alerts.tasks import tidy
 from brokers.alerts.weekly_hours import WEEKDAYS
 from brokers.findings.faults import ProblemIdentity
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels.address_guard import parse_networks
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_due_notifications
 from dashboard.accounts.rights import Role
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_rule, make_webhook

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.address_guard import parse_networks
+from brokers.notifications.channels.address_guard import parse_networks
 from brokers.polling import disk
 from tests.alerts.receivers import http_receiver
 from tests.problems.system.support import Installation

@@ -8,12 +8,12 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any
 
-from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.models import Channel
 from brokers.core.clock import now_ms
 from brokers.findings.system import list_system_problems
 from brokers.jobs.periodic.parts import run_part, store_part_results
 from brokers.jobs.periodic.runner import run_task
+from brokers.notifications.delivery import send_due_notifications
 from brokers.polling.models import PollState
 from dashboard import schedule
 from tests.alerts.receivers import Receiver, http_receiver

@@ -9,11 +9,11 @@ import pytest
 from django.apps import apps
 from django.db import connection
 
-from brokers.alerts.channels import services
-from brokers.alerts.delivery import send_test
 from brokers.alerts.models import Channel
 from brokers.core.clock import now_ms
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.channels import services
+from brokers.notifications.compose import create_due_notifications
+from brokers.notifications.delivery import send_test
 from brokers.teams.models import Team
 from dashboard.problems.system.heartbeat import beat
 from tests.alerts.receivers import status

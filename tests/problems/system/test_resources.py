@@ -17,7 +17,7 @@ from django.core.management import CommandError, call_command
 from brokers.core.clock import now, now_ms
 from brokers.polling import disk
 from brokers.polling.models import PollState
-from brokers.problems.tasks import track
+from brokers.tasks import track
 from brokers.topology.definition_backups import run_nightly_backup, save_backup
 from dashboard.accounts import tokens
 from dashboard.accounts.models import ApiToken

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.channels import services
 from brokers.alerts.models import Channel, Rule
 from brokers.core.clock import now_ms
 from brokers.findings.models import SystemProblem
+from brokers.notifications.channels import services
 from dashboard import schedule
 from dashboard.problems.system import self_check
 from dashboard.problems.system.heartbeat import beat

@@ -12,7 +12,7 @@ import pytest
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.messages.queues.unacked import HOW_TO_FREE
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.notifications.compose import create_due_notifications
+from brokers.notifications.compose import create_due_notifications
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
 from dashboard.accounts.models import AuditEntry, AuditStep, Role

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from brokers.findings.health.queue_capacity import find_reached_length_limit
-from brokers.findings.health.text.overflow import describe_full_queue, format_loss_rate
 from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.details import QueueDetail
+from brokers.status.queue_capacity import find_reached_length_limit
+from brokers.status.text.overflow import describe_full_queue, format_loss_rate
 from dashboard.common.queues.definition import (
     build_definition_rows,
     build_setting_rows,

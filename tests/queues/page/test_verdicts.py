@@ -9,13 +9,13 @@ from django.urls import reverse
 
 from brokers.core import clock
 from brokers.core.severity import Severity
+from brokers.detection.rule_flags import compute_problem_flags
 from brokers.findings.finding import Finding
-from brokers.findings.health.summary import clear_summary_cache
 from brokers.findings.models import DetectorRecord
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.rule_flags import compute_problem_flags
 from brokers.registry.details import QueueDetail
+from brokers.status.summary import clear_summary_cache
 from dashboard.accounts.models import Role
 from dashboard.integrations.cli.queues import _format_row
 from tests.alerts.rows import make_rule, make_webhook
@@ -134,7 +134,7 @@ def test_pages_read_findings_without_checking_queues_again():
     make_webhook("ops", fallback=True)
     [row] = list_problem_rows()
     clear_summary_cache(shop.broker.pk)
-    with mock.patch("brokers.findings.health.analysis.QueueChecks") as checks:
+    with mock.patch("brokers.detection.analysis.snapshot.QueueChecks") as checks:
         assert shop.read_verdict() == ("stopped", "No consumers", "warning")
         for path in ("/", "/problems", "/api/v1/problems", row.url):
             assert "No consumers" in shop.client.get(path, follow=True).text

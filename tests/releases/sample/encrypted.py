@@ -9,7 +9,6 @@ from allauth.mfa.models import Authenticator
 from allauth.mfa.recovery_codes.internal.auth import RecoveryCodes
 from allauth.mfa.totp.internal.auth import TOTP
 
-from brokers.alerts.channels.services import create_channel, decrypt_settings
 from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.jobs import uploads
@@ -20,6 +19,7 @@ from brokers.messages.models import ArchiveSegment, ReplayEdit, Scan, ScanChunk
 from brokers.messages.replay.attachment import Attachment, save_attachment
 from brokers.messages.replay.spec import Edit
 from brokers.messages.scans import store
+from brokers.notifications.channels.services import create_channel, decrypt_settings
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.operations.operation import Step

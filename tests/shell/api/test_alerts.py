@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Channel
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role

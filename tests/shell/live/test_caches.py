@@ -11,12 +11,12 @@ import numpy as np
 import pytest
 
 from brokers.core.clock import now_ms
-from brokers.findings.health.outcomes import compute_outcomes, get_queue_outcomes, load_exit_history
 from brokers.metrics.consumer_states.state import ConsumerState
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import Series
 from brokers.registry.details import QueueDetail
+from brokers.status.outcomes import compute_outcomes, get_queue_outcomes, load_exit_history
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.queries.packed_series import pack_series
 from dashboard.common.lists.cell_cache import MAX_CELLS, CellCache

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from brokers.core import clock
+from brokers.detection import runner
+from brokers.detection.after_poll import detect_after_poll
+from brokers.detection.detector import Context, Detector, Result
+from brokers.detection.registry import get_detectors
 from brokers.findings.finding import Finding
 from brokers.findings.models import POLL_RECORD, DetectorRecord
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
-from brokers.problems.detection import runner
-from brokers.problems.detection.after_poll import detect_after_poll
-from brokers.problems.detection.detector import Context, Detector, Result
-from brokers.problems.detection.registry import get_detectors
 from brokers.registry.models import Broker
 
 

@@ -1,7 +1,7 @@
 """Reads what a message's headers claim about its past.
 
 Any header can be inherited from an upstream message, left by an earlier replay or written by another tool.
-`sources.SourceFinder` checks the claims against the topology.
+`origin.SourceFinder` checks the claims against the topology.
 """
 
 from __future__ import annotations

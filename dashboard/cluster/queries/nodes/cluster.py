@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from brokers.cluster.restart_check import CATCH_UP_MS, RestartCheck, check_restarts
 from brokers.core import clock
 from brokers.core.text import formats
-from brokers.findings.health.loss_evidence import REJOINS
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent
@@ -19,6 +18,7 @@ from brokers.rabbitmq.management.cluster import HEALTH_CHECKS, AuthAttempts, Dep
 from brokers.rabbitmq.management.structs import FeatureFlag, Listener, Node
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.models import Broker
+from brokers.status.loss_evidence import REJOINS
 
 
 @dataclass(frozen=True, slots=True)

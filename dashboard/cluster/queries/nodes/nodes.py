@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from brokers.cluster.readiness.releases import is_out_of_support
 from brokers.core.severity import Severity
 from brokers.core.text import formats
+from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
-from brokers.findings.health.nodes import NodeHealth, detect_leader_imbalance, get_severity_for_resource_usage
-from brokers.findings.health.problem import Code
 from brokers.rabbitmq.versions import parse_major_minor_version
+from brokers.status.nodes import NodeHealth, detect_leader_imbalance, get_severity_for_resource_usage
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells

@@ -11,9 +11,9 @@ from brokers.core.severity import RANKS, Severity
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_list_url
 from brokers.core.text.wording import describe_redelivery_percentage, format_quantity
-from brokers.findings.health.summary import VhostHealth
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.incidents.problem import Problem
+from brokers.problems.problem import Problem
+from brokers.status.summary import VhostHealth
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
 from dashboard.cluster.queries.nodes.exchanges import ExchangeTable, build_exchange_table

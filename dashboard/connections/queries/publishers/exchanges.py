@@ -8,16 +8,16 @@ from dataclasses import dataclass
 import numpy as np
 
 from brokers.core import clock
-from brokers.findings.health.details import get_queue_traits
+from brokers.detection.clients.drop_counts import count_drops, fetch_channel_counters
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.exits.nacks import estimate_nack_rates, list_rejecting_queues
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.problems.detection.clients.drop_counts import count_drops, fetch_channel_counters
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management.client import Management
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
+from brokers.status.details import get_queue_traits
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
 
 # Each queue's bindings take one request.

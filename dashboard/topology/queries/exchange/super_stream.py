@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.core.text import formats
 from brokers.core.text.wording import format_quantity
-from brokers.findings.health.super_streams import SuperStream
+from brokers.status.super_streams import SuperStream
 from dashboard.core.tiles import Tile
 
 

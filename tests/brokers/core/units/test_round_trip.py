@@ -15,8 +15,8 @@ import pytest
 from django.utils import dateformat
 from playwright.sync_api import Page
 
-from brokers.alerts.document import RuleDocument
 from brokers.alerts.models import Rule
+from brokers.alerts.rules.document import RuleDocument
 from brokers.alerts.text.words import format_metric_value
 from brokers.core import clock
 from brokers.core.text import formats
@@ -47,8 +47,8 @@ FRACTIONAL = {
     "dashboard.core.csv_format:format_csv_number": "/s",
     "brokers.alerts.text.words:format_ratio_to_baseline": "ratio",
     "brokers.core.text.wording:format_milliseconds": "ms",
-    "brokers.findings.health.text.failures:format_period": "s",
-    "brokers.findings.health.text.overflow:format_loss_rate": "/s",
+    "brokers.detection.analysis.failure_text:format_period": "s",
+    "brokers.status.text.overflow:format_loss_rate": "/s",
 }
 WHOLE = {
     "brokers.polling.disk:_format_mebibytes": "bytes",
@@ -60,15 +60,15 @@ WHOLE = {
     "brokers.core.units.plurals:format_message_count": "messages",
     "dashboard.accounts.throttle:format_wait_time": "s",
     "dashboard.charts.plots.points:_format_interval": "ms",
-    "brokers.findings.health.text.dead_letter_routes:_format_ttl": "ms",
-    "brokers.problems.notifications.alert_lines:_format_consumer_count": "count",
-    "brokers.problems.notifications.alert_lines:_format_ready_message_count": "messages",
+    "brokers.status.text.dead_letter_routes:_format_ttl": "ms",
+    "brokers.notifications.text.alert_lines:_format_consumer_count": "count",
+    "brokers.notifications.text.alert_lines:_format_ready_message_count": "messages",
     "dashboard.access.queries.reviews.report_summary:format_observed_time": "ms",
     "dashboard.topology.queries.words:_format_duration": "ms",
 }
 UTC_TIMES = {
-    "brokers.alerts.channels.alertmanager.transport:_format_timestamp": 1000,
-    "brokers.alerts.channels.webhook.template:_format_timestamp": 1000,
+    "brokers.notifications.channels.alertmanager.transport:_format_timestamp": 1000,
+    "brokers.notifications.channels.webhook.template:_format_timestamp": 1000,
     "brokers.polling.clock_reset:format_utc_datetime": 60_000,
     "dashboard.core.api.schemas:format_timestamp": 1,
     "dashboard.core.csv_format:format_iso_timestamp": 1000,

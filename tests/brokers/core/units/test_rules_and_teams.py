@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from django.core.management import call_command
 
-from brokers.alerts.document import dump_rule_document, rule_to_document
+from brokers.alerts.files.rules_file import RulesFileError, diff_rules, dump_rules, read_rules
 from brokers.alerts.models import Rule
-from brokers.alerts.rule_warnings import find_threshold_warning, list_import_warnings
-from brokers.alerts.rules_file import RulesFileError, diff_rules, dump_rules, read_rules
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.document import dump_rule_document, rule_to_document
+from brokers.alerts.rules.warnings import find_threshold_warning, list_import_warnings
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.integrations.cli.quantities import build_float_type

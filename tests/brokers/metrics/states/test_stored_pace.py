@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 
 from brokers.core import by_broker
-from brokers.findings.health.analysis import analyze_snapshot
-from brokers.findings.health.text.work import describe_missed_pace
+from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.metrics import derived_columns
 from brokers.metrics.consumer_states import pace_store
 from brokers.metrics.consumer_states.state import ConsumerState
@@ -19,6 +18,7 @@ from brokers.metrics.series.store import save_snapshot
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry import slots
 from brokers.registry.slots import ObjectIndex, ObjectName
+from brokers.status.text.work import describe_missed_pace
 from tests.brokers.metrics.states.workers import START_MS, Workload, simulate_metrics
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 

@@ -6,11 +6,11 @@ import pytest
 from pydantic import ValidationError
 
 from brokers.alerts.backtest import run_backtest
-from brokers.alerts.compiled_rule import compile_rule
-from brokers.alerts.document import RuleDocument, document_to_rule
-from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.rules.built_in import TEMPLATES
+from brokers.alerts.rules.compiled_rule import compile_rule
+from brokers.alerts.rules.document import RuleDocument, document_to_rule
 from brokers.alerts.text import words
 from brokers.alerts.text.effective_threshold import describe_effective_threshold, describe_noise_floor
 from brokers.metrics.series.metrics import Kind

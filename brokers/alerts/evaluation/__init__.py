@@ -1,0 +1,1 @@
+"""Evaluates the alert rules after each poll, and records their alerts."""

@@ -1,0 +1,68 @@
+"""Serializes the evaluation state of a broker's rules for storage in `Watch.memory`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+import numpy as np
+
+from brokers.alerts.evaluation.state_machine import ActiveAlerts, DataGaps
+
+
+class _StoredState(msgspec.Struct, array_like=True):
+    rule_id: int
+    revision: int
+    at_ms: int
+    slots: bytes
+    stages: bytes
+    lasted_ms: bytes
+    known_ms: bytes
+    peak: bytes
+    # Warren 1.1 neither reads nor writes these.
+    value: bytes = b""
+    missing: bytes = b""
+    gap_slots: bytes = b""
+    gap_lasted_ms: bytes = b""
+    last_matches: dict[str, int] = {}
+
+
+# Keyed by rule ID and revision, so editing a rule resets its state.
+Memory = Mapping[tuple[int, int], ActiveAlerts]
+# In the order of the fields of `_StoredState`.
+_COLUMNS = "slots", "stages", "lasted_ms", "known_ms", "peak", "value", "missing"
+
+
+def encode_evaluation_state(memory: Memory) -> bytes:
+    return msgspec.msgpack.encode([_encode_rule_state(key, active) for key, active in memory.items()])
+
+
+def _encode_rule_state(key: tuple[int, int], active: ActiveAlerts) -> _StoredState:
+    arrays = *(getattr(active, name) for name in _COLUMNS), active.gaps.slots, active.gaps.lasted_ms
+    state = _StoredState(*key, active.at_ms, *(array.tobytes() for array in arrays))
+    state.last_matches = active.last_matches
+    return state
+
+
+def decode_evaluation_state(data: bytes) -> dict[tuple[int, int], ActiveAlerts]:
+    """Deserialize the evaluation state. Raises MsgspecError or ValueError if the data is corrupt."""
+    if not data:
+        return {}
+    rows = msgspec.msgpack.decode(data, type=list[_StoredState])
+    return {(row.rule_id, row.revision): _decode_rule_state(row) for row in rows}
+
+
+def _decode_rule_state(row: _StoredState) -> ActiveAlerts:
+    slots = np.frombuffer(row.slots, np.uint32)
+    return ActiveAlerts(
+        row.at_ms,
+        slots,
+        np.frombuffer(row.stages, np.int8),
+        np.frombuffer(row.lasted_ms, np.int64),
+        np.frombuffer(row.known_ms, np.int64),
+        np.frombuffer(row.peak),
+        np.frombuffer(row.value) if row.value else np.full(len(slots), np.nan),
+        np.frombuffer(row.missing, np.int8) if row.missing else np.zeros(len(slots), np.int8),
+        DataGaps(np.frombuffer(row.gap_slots, np.uint32), np.frombuffer(row.gap_lasted_ms, np.int64)),
+        row.last_matches,
+    )

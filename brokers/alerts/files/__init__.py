@@ -1,0 +1,1 @@
+"""Imports and exports alert rules as YAML, and converts Prometheus rules."""

@@ -1,0 +1,214 @@
+"""Selects the objects that a rule applies to, using glob patterns on vhost and name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase, translate
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.alerts.evaluation.state_machine import Slots
+from brokers.alerts.models import Rule
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.streams import is_stream
+from brokers.registry.selection import EVERYTHING, NameSelection, is_dead_letter_detail, is_meant_to_wait, is_work_queue
+from brokers.registry.slots import KnownObject, ObjectIndex
+from brokers.status.details import get_queue_traits
+
+# The broker itself has no slot in the registry.
+_THE_BROKER: Slots = np.zeros(1, np.uint32)
+# Stands for the selection as a whole: its sum, or a name that never existed. No object has an ID this high.
+RULE_SLOT = 2**31 - 1
+THE_RULE: Slots = np.array([RULE_SLOT], np.uint32)
+FOREVER_MS = 2**63 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class RuleScope:
+    """The filters that select which objects an alert rule applies to.
+
+    `broker` and `vhost` are glob patterns that match everything if empty. Three flags narrow the selection further:
+
+    - `dead_letters`: match only dead-letter queues.
+    - `consumed`: skip dead-letter queues.
+    - `backlogs`: skip streams.
+    """
+
+    kind: Kind
+    broker: str = ""
+    vhost: str = ""
+    names: NameSelection = EVERYTHING
+    dead_letters: bool = False
+    consumed: bool = False
+    backlogs: bool = False
+
+    def matches_broker(self, name: str) -> bool:
+        return not self.broker or fnmatchcase(name, self.broker)
+
+
+def build_scope(rule: Rule) -> RuleScope:
+    """Return the filters that select which objects a stored rule applies to.
+
+    If the rule has no name pattern, some queues are skipped by default:
+
+    - Consumer lag rules skip dead-letter queues, because messages are expected to wait there.
+    - Queue depth rules skip streams, because streams keep messages after they are consumed.
+    """
+    names = rule.selection
+    backlogs = rule.kind == Kind.QUEUE and rule.measure in {"ready", "total"} and not names.include
+    consumed = rule.measure == "time_lag" and not (rule.dead_letters or names.include or names.work_queues_only)
+    return RuleScope(Kind(rule.kind), rule.broker, rule.vhost, names, rule.dead_letters, consumed, backlogs)
+
+
+def find_matching_object_ids(scope: RuleScope, directory: ObjectIndex, *, existing: bool = True) -> Slots:
+    """Return the sorted IDs of the objects that a rule applies to.
+
+    Pass `existing=False` to include deleted objects.
+    """
+    if scope.kind is Kind.BROKER:
+        return _THE_BROKER
+    test = build_scope_matcher(scope)
+    objects = directory.by_slot.get(scope.kind, {}).values()
+    slots = [entry.slot for entry in objects if (entry.gone_ms is None or not existing) and test(entry)]
+    return np.array(sorted(slots), dtype=np.uint32)
+
+
+def build_scope_matcher(scope: RuleScope) -> Callable[[KnownObject], bool]:
+    """Return a predicate that checks whether an object is in scope."""
+    # For a vhost, the vhost pattern is matched against its name.
+    vhosts = re.compile(translate(scope.vhost)).match if scope.vhost else None
+    matches_name = scope.names.build_name_matcher()
+
+    def is_in_scope(entry: KnownObject) -> bool:
+        vhost = entry.name if scope.kind is Kind.VHOST else entry.vhost
+        return (
+            matches_name(entry.name)
+            and (vhosts is None or vhosts(vhost) is not None)
+            and (not scope.dead_letters or is_dead_letter_detail(entry.detail))
+            and not (scope.consumed and is_meant_to_wait(entry.detail))
+            and not (scope.backlogs and is_stream(entry.detail))
+            and (not scope.names.work_queues_only or is_work_queue(entry.name, entry.detail))
+        )
+
+    return is_in_scope
+
+
+@dataclass(frozen=True, slots=True)
+class RemovedObjects:
+    """Objects that don't exist from `since_ms` on, or only until `until_ms`. An object can be listed several times."""
+
+    slots: Slots
+    since_ms: NDArray[np.int64]
+    until_ms: NDArray[np.int64] | None = None
+
+    @classmethod
+    def from_periods(cls, periods: Sequence[tuple[int, int, int]]) -> RemovedObjects:
+        """Take each period as an object ID, a start and an end."""
+        slots, since_ms, until_ms = np.array(periods, np.int64).reshape(-1, 3).T
+        return cls(slots.astype(np.uint32), since_ms, until_ms)
+
+    def get_ids_deleted_as_of(self, moment_ms: int) -> Slots:
+        """Return the IDs of the objects that didn't exist at the given time."""
+        if self.until_ms is None:
+            return self.slots[self.since_ms <= moment_ms]
+        return self.slots[(self.since_ms <= moment_ms) & (moment_ms < self.until_ms)]
+
+    def select_objects(self, slots: Slots) -> RemovedObjects:
+        kept = np.isin(self.slots, slots)
+        return RemovedObjects(
+            self.slots[kept], self.since_ms[kept], None if self.until_ms is None else self.until_ms[kept]
+        )
+
+
+def add_out_of_scope_objects(gone: RemovedObjects, active: Slots, watched: Slots) -> RemovedObjects:
+    """Return the deleted objects (`gone`), plus those that still have an alert but no longer match the rule.
+
+    For example, a queue no longer matches a rule for dead-letter queues once it becomes an ordinary queue.
+    """
+    missing = active[~np.isin(active, watched) & ~np.isin(active, gone.slots)].tolist() if len(active) else []
+    if not missing:
+        return gone
+    slots, since = [*gone.slots.tolist(), *missing], [*gone.since_ms.tolist(), *([0] * len(missing))]
+    return RemovedObjects(np.array(slots, np.uint32), np.array(since, np.int64))
+
+
+def find_removed_objects(kind: Kind, directory: ObjectIndex) -> RemovedObjects:
+    """Return the deleted objects of one kind."""
+    objects = directory.by_slot.get(kind, {}).values()
+    gone = sorted((entry.slot, entry.gone_ms) for entry in objects if entry.gone_ms is not None)
+    return RemovedObjects(
+        np.array([slot for slot, _ in gone], np.uint32), np.array([since for _, since in gone], np.int64)
+    )
+
+
+@dataclass(slots=True)
+class RuleMatchCache:
+    """Caches which of a broker's objects each alert rule applies to.
+
+    An object is only rechecked against the rules when it changes.
+    """
+
+    directory: ObjectIndex | None = None
+    revision: int = -1
+    objects: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
+    slots: dict[RuleScope, Slots] = field(default_factory=dict)
+    removed: dict[Kind, RemovedObjects] = field(default_factory=dict)
+    down: Slots | None = None
+
+    def get_matching_object_ids(self, scope: RuleScope, directory: ObjectIndex) -> Slots:
+        """Return the IDs of the objects that a rule applies to. The result is cached."""
+        self._refresh(directory)
+        if scope not in self.slots:
+            self.slots[scope] = find_matching_object_ids(scope, directory)
+        return self.slots[scope]
+
+    def get_removed_objects(self, kind: Kind, directory: ObjectIndex) -> RemovedObjects:
+        """Return the deleted objects of one kind. The result is cached until the broker's objects change."""
+        self._refresh(directory)
+        if kind not in self.removed:
+            self.removed[kind] = find_removed_objects(kind, directory)
+        return self.removed[kind]
+
+    def has_down_queue(self, slots: Slots, directory: ObjectIndex) -> bool:
+        """Return whether one of these queues is down or has lost its quorum."""
+        self._refresh(directory)
+        if self.down is None:
+            queues = directory.by_slot.get(Kind.QUEUE, {}).values()
+            self.down = np.array([queue.slot for queue in queues if get_queue_traits(queue).broken], np.uint32)
+        return bool(len(self.down) and np.isin(self.down, slots).any())
+
+    def _refresh(self, directory: ObjectIndex) -> None:
+        if directory is self.directory and directory.revision == self.revision:
+            return
+        self.removed.clear()
+        self.down = None
+        if directory is not self.directory:
+            self.slots.clear()
+        for kind, by_slot in directory.by_slot.items():
+            before = self.objects.get(kind, {})
+            fresh = [entry for slot, entry in by_slot.items() if before.get(slot) is not entry]
+            touched = np.array([*(entry.slot for entry in fresh), *(before.keys() - by_slot.keys())], np.uint32)
+            if len(touched):
+                self.objects[kind] = dict(by_slot)
+                self._update_matches_for_changed_objects(
+                    kind, touched, [entry for entry in fresh if entry.gone_ms is None]
+                )
+        self.directory, self.revision = directory, directory.revision
+
+    def _update_matches_for_changed_objects(self, kind: str, touched: Slots, fresh: Sequence[KnownObject]) -> None:
+        for scope, slots in self.slots.items():
+            if scope.kind == kind:
+                test = build_scope_matcher(scope)
+                matching = np.array([entry.slot for entry in fresh if test(entry)], np.uint32)
+                self.slots[scope] = np.union1d(slots[~np.isin(slots, touched)], matching)
+
+
+def merge_object_ids(many: Iterable[Slots]) -> Slots:
+    """Merge sorted arrays of object IDs into one sorted array without duplicates."""
+    # Rules with the same scope share one array.
+    some = list({id(slots): slots for slots in many if len(slots)}.values())
+    merged = np.sort(np.concatenate([np.empty(0, np.uint32), *some]))
+    return np.concatenate((merged[:1], merged[1:][merged[1:] != merged[:-1]]))

@@ -1,0 +1,1 @@
+"""Reads the metric values that alert rules compare."""

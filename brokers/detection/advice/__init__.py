@@ -1,0 +1,1 @@
+"""The recommendations that detectors attach to their findings."""

@@ -1,0 +1,138 @@
+"""Detects full queues that are losing messages, and estimates the loss as inflow minus outflow.
+
+The problem has no timeout. It is reported until the queue has room again, publishing stops or consumers catch up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.metrics.series.current import get_metric_values_for_objects
+from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.metrics.series.reduced_snapshots import TOTAL
+from brokers.status.details import get_queue_traits
+from brokers.status.queue_capacity import LengthLimit
+
+Floats = NDArray[np.float64]
+Flags = NDArray[np.bool_]
+Rows = NDArray[np.intp]
+# A queue this close to its limit counts as full, because consumers briefly make room between readings.
+_SLACK, _LEAST_SLACK = 0.02, 10
+# A full quorum queue keeps rejecting messages until it is back at 80% of its limit.
+_REFUSING_SLACK = 0.25
+# The minimum window for measuring a loss, and the window that is sufficient if counters are read often.
+_LEAST_MS, _ENOUGH_MS = 15_000, 120_000
+# Each channel updates its counters on its own 5 s cycle, so two counters can differ by this much traffic.
+_BEAT_MS = 6_000
+
+
+def compute_loss_rates(snapshot: LatestSnapshot, before: Mapping[int, float] | None = None) -> dict[int, float]:
+    """Return how many messages each full queue loses per second, keyed by its row in the snapshot.
+
+    Queues that dead-letter their overflow are skipped.
+    If a queue's loss can't be measured right now, its previous rate is taken from `before`. Without a previous rate,
+    the queue is omitted.
+    """
+    table = snapshot.table(Kind.QUEUE)
+    ready, size = table.get_metric_values("ready"), table.get_metric_values("message_bytes")
+    rows, slack = [], []
+    for row in np.flatnonzero(ready > 0).tolist():
+        queue = table.objects[row]
+        limit = get_queue_traits(queue).loses_above
+        if limit is None:
+            continue
+        room = _compute_length_limit_tolerance(limit)
+        if (limit.messages is not None and ready[row] >= limit.messages - room) or limit.is_byte_limit_reached(
+            size[row]
+        ):
+            rows.append(row)
+            slack.append(room)
+    if not rows:
+        return {}
+    rates = _estimate_loss_from_counters(snapshot, np.array(rows), np.array(slack, dtype=np.float64))
+    last = np.array([(before or {}).get(int(slot), 0.0) for slot in table.slots[rows]])
+    rates = np.where(np.isnan(rates), last, rates)
+    return {row: rate for row, rate in zip(rows, rates.tolist(), strict=True) if rate > 0}
+
+
+def flag_overflowing_queues(snapshot: LatestSnapshot) -> Flags:
+    """Return a mask of the full queues that are measurably losing messages."""
+    key = Kind.QUEUE, "overflowing"
+    if key not in snapshot.memo:
+        flags = np.zeros(len(snapshot.table(Kind.QUEUE).slots))
+        flags[list(compute_loss_rates(snapshot))] = 1
+        snapshot.memo[key] = flags
+    return snapshot.memo[key] > 0
+
+
+def _compute_length_limit_tolerance(limit: LengthLimit) -> float:
+    if limit.messages is None:
+        return _LEAST_SLACK
+    slack = _REFUSING_SLACK if limit.refuses and limit.headers else _SLACK
+    # An empty queue is never full, however small its limit is.
+    return min(max(limit.messages * slack, _LEAST_SLACK), limit.messages / 2)
+
+
+def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Floats) -> Floats:
+    """Estimate how many messages per second each queue has lost since it became full (NaN if unknown)."""
+    table = snapshot.table(Kind.QUEUE)
+    counted = [snapshot for snapshot in snapshot.recent if "published" in snapshot.table(Kind.QUEUE).columns]
+    # Use at least two readings, however old, because nothing newer shows that the loss has ended.
+    late = [snapshot for snapshot in counted if snapshot.at_ms >= counted[-1].at_ms - _ENOUGH_MS]
+    snapshots = late if len(late) > 1 else counted[-2:]
+    by_rate = _estimate_loss_from_rates(snapshot, table, rows)
+    if len(snapshots) < 2:
+        return by_rate
+    slots = table.slots[rows]
+    times = np.array([snapshot.at_ms for snapshot in snapshots], dtype=np.float64)
+    entered, delivered, again, depth = (
+        np.stack(
+            [get_metric_values_for_objects(snapshot.table(Kind.QUEUE), slots, name) for snapshot in snapshots], axis=1
+        )
+        for name in ("published", "delivered", "redelivered", TOTAL)
+    )
+    taken = delivered - again
+    alone = table.get_metric_values("consumers")[rows] == 0
+    # With no consumers and no delivery counter, the outflow is zero.
+    taken[alone & np.isnan(taken).all(axis=1)] = 0.0
+    with np.errstate(invalid="ignore", divide="ignore"):
+        # Find when the queue stopped growing. Messages published while it was filling were not lost.
+        stands = np.logical_and.accumulate((depth >= depth[:, -1:] - slack[:, None])[:, ::-1], axis=1)[:, ::-1]
+        start = np.argmax(stands & ~np.isnan(entered + taken), axis=1)
+        each = np.arange(len(rows))
+        span_ms = times[-1] - times[start]
+        came, went = entered[:, -1] - entered[each, start], taken[:, -1] - taken[each, start]
+        # Messages that still fit were not lost.
+        missing = came - went - np.maximum(depth[:, -1] - depth[each, start], 0.0)
+        # Ignore differences that the counters' update cycles could cause in steady traffic.
+        sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
+        lost = np.where((went >= 0) & (missing > sure), missing / span_ms * 1000.0, 0.0)
+        return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, np.nan))
+
+
+def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, rows: Rows) -> Floats:
+    """Estimate how many messages each queue loses per second, from its publish and delivery rates.
+
+    This is the fallback when there is too little history to use the message counters.
+    """
+    delivered, again = table.get_metric_values("deliver_rate")[rows], table.get_metric_values("redeliver_rate")[rows]
+    alone = table.get_metric_values("consumers")[rows] == 0
+    taken = np.where(alone, np.nan_to_num(delivered), delivered) - np.nan_to_num(again)
+    lost = np.maximum(table.get_metric_values("publish_rate")[rows] - np.maximum(taken, 0.0), 0.0)
+    return np.where(_find_growing_queues(snapshot, table, rows), 0.0, lost)
+
+
+def _find_growing_queues(snapshot: LatestSnapshot, table: LatestMetrics, rows: Rows) -> Flags:
+    """Return a boolean mask of the queues that hold more messages than in the previous poll."""
+    if len(snapshot.recent) < 2:
+        return np.zeros(len(rows), dtype=np.bool_)
+    before, now = (
+        get_metric_values_for_objects(snapshot.table(Kind.QUEUE), table.slots[rows], TOTAL)
+        for snapshot in snapshot.recent[-2:]
+    )
+    grows: Flags = now > before
+    return grows

@@ -1,0 +1,177 @@
+"""Reports the queues whose consumers are missing, stalled or too slow."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from functools import partial
+
+import msgspec
+
+from brokers.core.severity import Severity
+from brokers.core.text import formats
+from brokers.core.text.wording import format_quantity
+from brokers.detection.advice.consumers import UNACKED_GROWING, describe_unacked_growth, fit_advice_to_evidence
+from brokers.detection.analysis.findings import (
+    build_queue_findings,
+    describe_consumers,
+    find_event_start,
+    require_analysis,
+    require_poll_part,
+)
+from brokers.detection.analysis.queue_groups import QueueGroup, build_queue_group
+from brokers.detection.analysis.unused_queues import flag_unused_queues
+from brokers.detection.detector import Context, Detector, Result
+from brokers.findings.codes import Code
+from brokers.findings.current import get_current_findings
+from brokers.findings.expected.levels import WAITING
+from brokers.findings.finding import OUTAGE_DELAY_MS, Finding
+from brokers.metrics.consumer_states.pace_store import get_broker_paces
+from brokers.metrics.consumer_states.pauses import FIRST_GRACE_S
+from brokers.metrics.consumer_states.state import ConsumerState
+from brokers.metrics.derived_columns import STATES_PART
+from brokers.metrics.exits.routes import ExitSettings, get_exit_settings
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
+from brokers.metrics.series.metrics import Kind
+from brokers.status.details import get_queue_traits
+from brokers.status.loss_evidence import ClusterHistory
+from brokers.status.steps import Step
+from brokers.status.text.overflow import describe_full_queue
+from brokers.status.text.work import describe_missed_pace, get_queue_work
+
+_build_template = partial(Finding, kind="queue", severity=Severity.WARNING, unit=WAITING)
+_TEMPLATES = {
+    ConsumerState.STOPPED: _build_template(
+        code=Code.NO_CONSUMER,
+        title="No consumers",
+        advice="Start the application that consumes the queue, and check its logs to see why it stopped. "
+        "If the queue is processed in batches or is unused, silence this until it gets worse.",
+        weight=10,
+    ),
+    ConsumerState.STALLED: _build_template(
+        code=Code.STALLED,
+        title="Stalled",
+        advice="Check the consumer’s logs and dependencies. If it hangs, restart it or close its connection. "
+        "If it is idle, check for a missing ack. "
+        "If jobs normally take this long, silence this until it gets worse.",
+        weight=8,
+    ),
+    ConsumerState.FALLING_BEHIND: _build_template(
+        code=Code.FALLING_BEHIND,
+        title="Falling behind",
+        advice="Add consumers, or find out what is slowing them down.",
+        weight=5,
+    ),
+    ConsumerState.STARVED: _build_template(
+        code=Code.STARVED, title="Limited by prefetch", severity=Severity.NOTICE, weight=3
+    ),
+}
+CONSUMER_STATES = {template.code: state for state, template in _TEMPLATES.items()}
+# The effects of one failover are over after this long.
+_FAILOVER_MS = 300_000
+
+
+class _State(msgspec.Struct):
+    # When each queue was first found stalled during a failover, by ID.
+    stalled_ms: dict[int, int] = {}
+
+
+def _detect(context: Context) -> Result:
+    require_poll_part(context, STATES_PART)
+    findings: list[Finding] = []
+    analysis = require_analysis(context, Step.CONSUMERS)
+    for group in analysis.groups[Step.CONSUMERS]:
+        template = _TEMPLATES[group.state or ConsumerState.STOPPED]
+        template = msgspec.structs.replace(template, weight=template.weight + math.log10(1 + group.messages))
+        findings += build_queue_findings(context.snapshot, group.members, template).values()
+    findings += _keep_unrecovered(context, {slot for group in analysis.queues for slot in group.members})
+    state = context.load_state(_State)
+    findings = _skip_stalls_in_failover(context, state, findings)
+    findings = flag_unused_queues(context.snapshot, _skip_expiring_by_design(context, findings))
+    is_down = any(node.running == 0 and node.drained_ms is None for node in analysis.nodes)
+    if is_down and context.now_ms - (find_event_start(context, Code.NODE_DOWN) or 0) < _FAILOVER_MS:
+        # RabbitMQ takes a minute to notice a frozen node, and the consumers have had their time to reconnect since.
+        findings = [
+            msgspec.structs.replace(one, delay_ms=OUTAGE_DELAY_MS) if one.code == Code.NO_CONSUMER else one
+            for one in findings
+        ]
+    return Result(fit_advice_to_evidence(context, _skip_delay_after_surges(context, findings)), state=state)
+
+
+def _skip_stalls_in_failover(context: Context, state: _State, findings: list[Finding]) -> list[Finding]:
+    """A node that rejoins reports its old unacked messages again, which nobody can ack."""
+    stalled = {one.slot for one in findings if one.code == Code.STALLED and one.slot is not None}
+    new = stalled.difference(one.slot for one in context.previous)
+    is_unsettled = bool(new) and context.snapshot.at_ms < ClusterHistory(context.snapshot).settled_ms
+    state.stalled_ms = {slot: state.stalled_ms.get(slot, context.now_ms) for slot in new if is_unsettled}
+    # A node that keeps restarting must not hide a stall for good.
+    skipped = {slot for slot, since_ms in state.stalled_ms.items() if context.now_ms - since_ms < _FAILOVER_MS}
+    return [one for one in findings if one.slot not in skipped]
+
+
+def _skip_expiring_by_design(context: Context, findings: list[Finding]) -> list[Finding]:
+    """Expiry is only a recommendation if no consumer is expected, as on the queue of an offline device."""
+    new = {one.slot for one in findings if one.code == Code.NO_CONSUMER} - {one.slot for one in context.previous}
+    current = get_current_findings(context.broker.pk).reported if new else ()
+    routine = new & {one.slot for one in current if one.code == Code.EXPIRING and one.severity is Severity.NOTICE}
+    # Expiry can't be measured during a failover, but a short TTL has passed before a missing consumer is reported.
+    queues = context.snapshot.table(Kind.QUEUE).objects if new else ()
+    routine |= {queue.slot for queue in queues if queue.slot in new and _discards_soon(get_exit_settings(queue))}
+    unused = {slot for slot in routine if slot is not None and not get_queue_work(context.snapshot, slot).worked_ms}
+    return [one for one in findings if one.slot not in unused]
+
+
+def _discards_soon(own: ExitSettings) -> bool:
+    return own.ttl_s < FIRST_GRACE_S and own.exchange is None and not own.detail.last_clients
+
+
+def _keep_unrecovered(context: Context, reported: set[int]) -> Iterator[Finding]:
+    """A state that is unknown, or tentative again after a gap in the polls, is no recovery."""
+    table = context.snapshot.table(Kind.QUEUE)
+    for old in context.previous:
+        if old.slot is None or old.slot in reported or old.severity is Severity.NOTICE:
+            continue
+        row = table.find_row(old.slot)
+        if row is None or table.objects[row].gone_ms or get_queue_traits(table.objects[row]).paused:
+            continue
+        state = table.get_value(old.slot, "consumer_state")
+        if math.isnan(state) and table.get_value(old.slot, "ready") != 0:
+            yield old
+        elif state in _TEMPLATES and table.get_value(old.slot, "tentative") == 1:
+            yield build_queue_findings(context.snapshot, [old.slot], _TEMPLATES[ConsumerState(int(state))])[old.slot]
+
+
+def _skip_delay_after_surges(context: Context, findings: list[Finding]) -> list[Finding]:
+    """A surge of publishes has lasted for over four minutes when it is first reported."""
+    delays = {one.slot: one.delay_ms for one in context.previous if one.code == Code.FALLING_BEHIND}
+    if new := {one.slot for one in findings if one.code == Code.FALLING_BEHIND} - delays.keys():
+        delays |= dict.fromkeys(new & get_broker_paces(context.broker.pk, context.snapshot.at_ms).surging, 0)
+    return [
+        msgspec.structs.replace(one, delay_ms=0)
+        if one.code == Code.FALLING_BEHIND and delays.get(one.slot) == 0
+        else one
+        for one in findings
+    ]
+
+
+def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str, str]:
+    if finding.title == UNACKED_GROWING:
+        return finding.title, describe_unacked_growth(snapshot, row)
+    slot = snapshot.table(Kind.QUEUE).objects[row].slot
+    queue = build_queue_group(snapshot, finding.vhost, [row], state=CONSUMER_STATES[finding.code])
+    detail = _describe_backlog(queue) if queue.state is ConsumerState.STOPPED else describe_consumers(queue)
+    if queue.state in {ConsumerState.STOPPED, ConsumerState.STALLED}:
+        detail += f" {describe_missed_pace(snapshot, slot)}"
+    return finding.title, detail.strip()
+
+
+def _describe_backlog(queue: QueueGroup) -> str:
+    detail = f"{format_quantity(queue.messages, 'message')} waiting"
+    if queue.hour_ago is not None and queue.hour_ago != queue.messages:
+        ago = formats.format_duration(60 * round(queue.hour_span_s / 60))
+        sign = "+" if queue.messages > queue.hour_ago else "−"
+        detail += f" ({sign}{formats.format_count(abs(queue.messages - queue.hour_ago))} in the last {ago})"
+    return f"{detail}. {describe_full_queue(queue.full)}".strip()
+
+
+DETECTOR = Detector(name="consumers", label=Step.CONSUMERS.value, detect=_detect, describe=_describe)

@@ -1,0 +1,64 @@
+"""Reports the objects that Warren added to a broker and that need a user's decision."""
+
+from __future__ import annotations
+
+from django.urls import reverse
+
+from brokers.core.severity import Severity
+from brokers.core.text.queue_links import build_queue_url
+from brokers.detection.detector import Context, Detector, Result
+from brokers.findings.faults import POLICY_COPY, STRANDED
+from brokers.findings.finding import Finding
+from brokers.findings.models import Source
+from brokers.messages.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
+from brokers.messages.delivery_limit.safety_net import UNREADABLE
+from brokers.messages.models import CopyProblem, PolicyCopy, QueueHold
+from brokers.rabbitmq.policies.copies import build_limit_policy_name
+
+
+def _detect(context: Context) -> Result:
+    copies = PolicyCopy.objects.filter(broker=context.broker).exclude(problem="").order_by("pk")
+    holds = QueueHold.objects.filter(broker=context.broker, stranded__gt=0).exclude(safety_queue="").order_by("pk")
+    return Result([*map(_describe_copy, copies), *map(_describe_safety_queue, holds)])
+
+
+def _describe_safety_queue(row: QueueHold) -> Finding:
+    advice = "Check that the safety queue has no consumers, and that Warren’s management user may read and delete it."
+    if row.guard_problem == UNREADABLE:
+        advice = f"{UNREADABLE} {UNREADABLE_ADVICE}"
+    return Finding(
+        code=STRANDED,
+        kind="queue",
+        vhost=row.vhost,
+        name=row.queue,
+        severity=Severity.WARNING,
+        title="Messages are waiting in a safety queue",
+        detail=describe_stranded_messages(row),
+        advice=f"{advice} Warren then archives the remaining messages.",
+        links=(("Open safety queue", build_queue_url(row.broker_id, row.vhost, row.safety_queue)),),
+        messages=row.stranded,
+    )
+
+
+def _describe_copy(row: PolicyCopy) -> Finding:
+    policy = {"vhost": row.vhost, "name": build_limit_policy_name(row.queue)}
+    links = [("Remove policy", reverse("pages:operation", args=[row.broker_id, "policy.delete"], query=policy))]
+    advice = "Remove the policy if the consumers need the limit. Warren first shows which messages are at risk."
+    if row.problem != CopyProblem.CONSUMERS:
+        queue = {"vhost": row.vhost, "name": row.queue}
+        links.insert(0, ("Review update", reverse("pages:limit_policy", args=[row.broker_id], query=queue)))
+        advice = "Update or remove Warren’s policy. Warren first shows what either would delete."
+    return Finding(
+        code=POLICY_COPY,
+        kind="queue",
+        vhost=row.vhost,
+        name=row.queue,
+        severity=Severity.WARNING,
+        title=CopyProblem(row.problem).label,
+        detail=row.detail,
+        advice=advice,
+        links=tuple(links),
+    )
+
+
+DETECTOR = Detector(name="own_objects", label="Warren’s objects check", detect=_detect, source=Source.FAILURES)

@@ -1,0 +1,8 @@
+"""Django app configuration for brokers.findings.expected."""
+
+from django.apps import AppConfig
+
+
+class ExpectedConfig(AppConfig):
+    name = "brokers.findings.expected"
+    label = "health"

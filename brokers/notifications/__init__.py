@@ -1,0 +1,1 @@
+"""Notifies about problems: `routing` decides who and when, `text` what, and `delivery` sends it to `channels`."""

@@ -1,0 +1,116 @@
+"""Posts notifications to Alertmanager, with one alert per affected object.
+
+Alertmanager identifies an alert by its labels, so the labels must not change while the alert is firing.
+
+Alertmanager also resolves an alert once its `endsAt` time has passed. To keep an alert firing, Warren regularly resends
+it with `endsAt` a few minutes in the future.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import logging
+from base64 import b64encode
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import msgspec
+
+from brokers.alerts.models import RESERVED_LABELS
+from brokers.core import clock
+from brokers.notifications.channels.alertmanager.settings import Alertmanager
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.outgoing import post, summarize_response_or_raise
+from brokers.notifications.message import AlertedObject, Message
+from brokers.rabbitmq.endpoint import format_host_port
+
+logger = logging.getLogger(__name__)
+
+REPEAT_MS = 60_000
+HOLDS_MS = 5 * REPEAT_MS
+
+
+def send_to_alertmanager(settings: Alertmanager, message: Message, key: str) -> str:
+    """Post a notification to all Alertmanager instances in parallel.
+
+    Raises DeliveryError if all instances fail, or if any instance fails for a test notification. Partial failures are
+    otherwise tolerated, because firing alerts are resent regularly.
+    """
+    headers = {"Content-Type": "application/json", "Idempotency-Key": key}
+    if settings.username:
+        pair = f"{settings.username}:{settings.password}".encode()
+        headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
+    content = msgspec.json.encode(list(build_alerts(message, clock.now_ms())))
+
+    def post_to_instance(base: str) -> str | DeliveryError:
+        url = f"{base.rstrip('/').removesuffix('/api/v2')}/api/v2/alerts"
+        try:
+            return summarize_response_or_raise(url, post(url, content, headers, settings.ca_pem))
+        except DeliveryError as error:
+            return error
+
+    with ThreadPoolExecutor(len(settings.urls)) as pool:
+        results = list(pool.map(post_to_instance, settings.urls))
+    errors = [result for result in results if isinstance(result, DeliveryError)]
+    summary = " ".join(map(str, results))
+    if len(errors) == len(results) or (errors and message.status == "test"):
+        refused = all(error.refused for error in errors)
+        raise DeliveryError(summary, refused=refused, again_ms=min(error.again_ms for error in errors))
+    for url, result in zip(settings.urls, results, strict=True):
+        if isinstance(result, DeliveryError):
+            # The error has the response body, which can quote text from messages.
+            logger.warning("Alertmanager %s didn't receive the alerts. Send a test for details.", format_host_port(url))
+    return summary
+
+
+def build_alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
+    """Yield an Alertmanager alert for each object listed in the notification.
+
+    If the notification lists only some of the affected objects, one extra alert reports how many were left out.
+    """
+    shared = {"alertname": message.rule or message.title, "severity": message.severity, "broker": message.broker}
+    for subject in message.objects:
+        severity = subject.severity or message.severity
+        labels = {**shared, "severity": severity, "kind": subject.kind, "vhost": subject.vhost, "object": subject.name}
+        labels["alertname"] = subject.first_rule or labels["alertname"]
+        labels["broker"] = subject.first_broker or message.broker
+        if subject.kind == "broker" and subject.name == message.broker:
+            labels["object"] = labels["broker"]
+        labels["failure_group"] = str(subject.failure_group or "")
+        yield _build_alert(message, labels, subject.line, _compute_alert_end_time(message, subject, now_ms), subject)
+    if not message.objects:
+        yield _build_alert(message, shared, message.title, _compute_alert_end_time(message, None, now_ms), None)
+    elif message.count > len(message.objects):
+        text = f"{message.count - len(message.objects):,} more"
+        yield _build_alert(
+            message, {**shared, "object": "(more)"}, text, _compute_alert_end_time(message, None, now_ms), None
+        )
+
+
+def _compute_alert_end_time(message: Message, subject: AlertedObject | None, now_ms: int) -> int:
+    if message.is_resolved:
+        return min(subject.ended_ms if subject and subject.ended_ms else message.at_ms, now_ms)
+    return now_ms + HOLDS_MS
+
+
+def _build_alert(
+    message: Message, labels: dict[str, str], summary: str, ends_ms: int, subject: AlertedObject | None
+) -> dict[str, object]:
+    owned, fired_ms = subject or message, subject.fired_ms if subject else None
+    labels = {name: text for name, text in owned.labels.items() if name not in RESERVED_LABELS} | labels
+    # Unlike the label, the annotation follows a change of owner.
+    annotations = {"summary": summary, "note": message.note, "team": owned.team, "runbook_url": owned.runbook}
+    annotations |= {"advice": message.advice, "description": message.text if message.count == 1 else ""}
+    return {
+        # Alertmanager treats an empty label as missing.
+        "labels": {name: text for name, text in labels.items() if text},
+        "annotations": {name: text for name, text in annotations.items() if text},
+        "endsAt": _format_timestamp(ends_ms),
+        # Without `startsAt`, Alertmanager uses `endsAt`, which may be in the future.
+        "startsAt": _format_timestamp(min(fired_ms or message.at_ms, ends_ms)),
+        **({"generatorURL": message.link} if message.link else {}),
+    }
+
+
+def _format_timestamp(at_ms: int) -> str:
+    return dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC).isoformat()

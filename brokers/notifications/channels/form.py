@@ -1,0 +1,149 @@
+"""Parses and validates channel settings from forms and API requests.
+
+Saved secrets are never shown, and leaving a secret field blank keeps the saved value. If the channel's destination
+changes, its secrets must be entered again. This stops a user from stealing a password by pointing the channel at their
+own host.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from brokers.core.text.field_errors import describe_msgspec_error
+from brokers.notifications.channels.base import ChannelKind, Settings
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """A form field. `input` is the widget type, and `usual` is the default value."""
+
+    name: str
+    label: str
+    help: str
+    input: Literal["text", "secret", "long", "number", "choice"]
+    required: bool
+    usual: str = ""
+    choices: tuple[str, ...] = ()
+    # The field holds a list of values in one string.
+    listed: bool = False
+    # For a secret, the field that it belongs to.
+    of: str = ""
+
+
+def list_form_fields(kind: ChannelKind) -> tuple[Field, ...]:
+    """Return the settings fields of a channel type, in display order."""
+    hints = get_type_hints(kind.settings, include_extras=True)
+    return tuple(_build_field(field, hints[field.name]) for field in msgspec.structs.fields(kind.settings))
+
+
+def parse_settings(
+    kind: ChannelKind, entered: Mapping[str, object], before: Settings | None = None
+) -> tuple[Settings, dict[str, str]]:
+    """Parse submitted channel settings. Return the settings and an error message for each invalid field.
+
+    When editing a channel, pass its stored settings as `before`, so that omitted fields keep their values. Numbers and
+    lists may be submitted as strings.
+
+    Raises FormError if the input can't be parsed at all.
+    """
+    fields = {field.name: field for field in list_form_fields(kind)}
+    if unknown := [name for name in entered if name not in fields]:
+        raise FormError(dict.fromkeys(unknown, f"Unknown setting for {kind.name} channels."))
+    # A redacted secret comes back as None, which also keeps the stored value.
+    typed = {
+        name: value for name, value in entered.items() if value not in ("", None) or fields[name].input != "secret"
+    }
+    removed = [
+        field for field in fields.values() if field.of and field.name not in typed and entered.get(field.of) == ""
+    ]
+    typed |= {field.name: "" for field in removed}
+    stored: dict[str, Any] = msgspec.to_builtins(before) if before is not None else {}
+    values: dict[str, Any] = {**stored, **{name: _clean_value(fields[name], value) for name, value in typed.items()}}
+    missing = {
+        name: "This field is required." for name, field in fields.items() if field.required and not values.get(name)
+    }
+    try:
+        settings = msgspec.convert({**dict.fromkeys(missing, ""), **values}, kind.settings, strict=False)
+    except msgspec.ValidationError as error:
+        raise FormError({**missing, **_convert_to_field_errors(error, fields)}) from None
+    problems = {**kind.problems(settings), **missing}
+    if before is not None and kind.place(settings) != kind.place(_clear_removed_secrets(before, removed)):
+        kept = [field for field in fields.values() if field.input == "secret" and stored.get(field.name)]
+        for field in kept:
+            if field.name not in typed and values[field.name]:
+                problems[field.name] = "Enter this value again. Stored secrets are never sent to a new destination."
+    return settings, problems
+
+
+def _clear_removed_secrets(settings: Settings, removed: Iterable[Field]) -> Settings:
+    """Return a copy of the settings with the secrets in `removed` set to empty strings.
+
+    The field that each secret belongs to, such as the username for a password, is emptied too.
+    """
+    return msgspec.structs.replace(settings, **{name: "" for field in removed for name in (field.name, field.of)})
+
+
+class FormError(Exception):
+    """The submitted settings are invalid. `problems` maps field names to error messages."""
+
+    def __init__(self, problems: Mapping[str, str]) -> None:
+        super().__init__(" ".join(f"{name}: {detail}" for name, detail in problems.items()))
+        self.problems = dict(problems)
+
+
+def redact_settings(kind: ChannelKind, settings: Settings) -> dict[str, Any]:
+    """Return the settings for display, with each non-empty secret replaced by None."""
+    stored: dict[str, Any] = msgspec.to_builtins(settings)
+    secrets = {field.name for field in list_form_fields(kind) if field.input == "secret"}
+    return {name: None if name in secrets and value else value for name, value in stored.items()}
+
+
+def _build_field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
+    plain, meta = get_args(hint)[:2] if get_origin(hint) is Annotated else (hint, msgspec.Meta())
+    extra = meta.extra or {}
+    choices = tuple(get_args(plain)) if get_origin(plain) is Literal else ()
+    shapes = {"choice": choices, "secret": extra.get("secret"), "long": extra.get("long"), "number": plain is int}
+    shape: Any = next((name for name, fits in shapes.items() if fits), "text")
+    listed = get_origin(plain) in {tuple, list}
+    usual = "" if info.default is msgspec.NODEFAULT else str(info.default)
+    return Field(
+        info.encode_name,
+        meta.title or "",
+        meta.description or "",
+        shape,
+        info.required,
+        usual,
+        choices,
+        listed,
+        extra.get("of", ""),
+    )
+
+
+def _clean_value(field: Field, value: object) -> object:
+    """Strip whitespace from non-secret values, and split list fields."""
+    if not isinstance(value, str) or field.input == "secret":
+        return value
+    if field.listed:
+        return [part for part in re.split(r"[\s,;]+", value) if part]
+    return value.replace("\r\n", "\n").strip() or (field.usual if field.input in {"number", "choice"} else "")
+
+
+def _convert_to_field_errors(error: msgspec.ValidationError, fields: Mapping[str, Field]) -> dict[str, str]:
+    """Convert a msgspec validation error to a field name and a readable error message."""
+    what, _, where = str(error).partition(" - at `$.")
+    name = re.split(r"[.\[`]", where)[0]
+    if name not in fields:
+        return {"settings": f"Invalid settings: {describe_msgspec_error(error)}"}
+    field = fields[name]
+    if field.choices:
+        return {name: f"Enter one of {', '.join(field.choices)}."}
+    if longest := re.search(r"length <= (\d+)", what):
+        return {name: f"Enter at most {int(longest[1]):,} characters."}
+    if bound := re.search(r"(<=|>=) (\d+)", what):
+        return {name: f"Enter a number {'of at most' if bound[1] == '<=' else 'of at least'} {bound[2]}."}
+    return {name: "Enter a whole number." if field.input == "number" else "Enter text."}

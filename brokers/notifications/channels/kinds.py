@@ -1,0 +1,10 @@
+"""The registry of channel types."""
+
+from __future__ import annotations
+
+from brokers.notifications.channels import alertmanager, apprise, email, webhook
+from brokers.notifications.channels.base import ChannelKind
+
+KINDS: dict[str, ChannelKind] = {
+    kind.name: kind for kind in (email.KIND, webhook.KIND, apprise.KIND, alertmanager.KIND)
+}

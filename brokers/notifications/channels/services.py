@@ -1,0 +1,205 @@
+"""Creates, updates and deletes channels. All settings are encrypted, since URLs can hold secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+import msgspec
+from cryptography.fernet import InvalidToken
+from django.db import IntegrityError, transaction
+from django.db.models import F
+
+from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule
+from brokers.core import clock
+from brokers.core.severity import ALERT_SEVERITIES
+from brokers.notifications.channels.base import ChannelKind, DeliveryError, Settings
+from brokers.notifications.channels.form import FormError, parse_settings, redact_settings
+from brokers.notifications.channels.kinds import KINDS
+from brokers.registry.credentials import get_fernet
+
+_NAME_MOST = 200
+
+
+def create_channel(
+    name: str, kind: str, settings: Mapping[str, object], *, by_whom: str = "", **columns: object
+) -> Channel:
+    """Create a notification channel. Raises FormError if the input is invalid.
+
+    Extra keyword arguments set the channel's model fields, such as `enabled`.
+    """
+    if kind not in KINDS:
+        raise FormError({"kind": f"Enter one of {', '.join(KINDS)}."})
+    return _save_channel(
+        Channel(kind=kind, problems=has_problem_notifications()), {"name": name, **columns}, settings, by_whom
+    )
+
+
+def update_channel(
+    channel: Channel, settings: Mapping[str, object] | None = None, *, by_whom: str = "", **columns: object
+) -> Channel:
+    """Update a notification channel. Raises FormError if the input is invalid.
+
+    Omitted settings and blank secrets keep their values. Extra keyword arguments set model fields, such as `name` and
+    `enabled`.
+    """
+    return _save_channel(channel, columns, settings, by_whom)
+
+
+def check_channel(channel: Channel) -> None:
+    """Check whether an enabled channel can reach its receiver, and store the result in `last_error`.
+
+    Nobody is notified. This takes up to ten seconds, so don't call it in a transaction.
+    """
+    if not channel.enabled:
+        return
+    try:
+        _get_channel_kind(channel).check(decrypt_settings(channel))
+    except DeliveryError as error:
+        channel.last_error = error.detail
+    else:
+        # A delivery can fail for reasons that the check doesn't see.
+        channel.last_error = "" if channel.has_failed_check else channel.last_error
+    unchanged = Channel.objects.filter(pk=channel.pk, changed_ms=channel.changed_ms, last_ms=channel.last_ms)
+    unchanged.update(last_error=channel.last_error)
+
+
+def repeat_failed_checks(names: Collection[str]) -> None:
+    """Check these channels again if their last check failed, because the fix may have been outside their settings."""
+    for channel in Channel.objects.filter(name__in=names):
+        if channel.has_failed_check:
+            check_channel(channel)
+
+
+def list_channel_warnings(channel: Channel) -> list[str]:
+    """Return a warning if an enabled channel's last check or delivery failed."""
+    is_failing = channel.enabled and channel.last_error
+    return [f"The channel “{channel.name}” can’t send. {channel.last_error}"] if is_failing else []
+
+
+def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Settings:
+    """Return a channel's settings, including secrets. Raises DeliveryError if they can't be decrypted."""
+    try:
+        return msgspec.json.decode(
+            get_fernet(keys).decrypt(bytes(channel.sealed)), type=_get_channel_kind(channel).settings
+        )
+    except (InvalidToken, msgspec.DecodeError):
+        raise DeliveryError(
+            f"The settings of channel {channel.name} were encrypted with a key that is no longer in the key list. "
+            "Add the old key after the new one, or enter the settings again."
+        ) from None
+
+
+def get_redacted_settings(channel: Channel) -> dict[str, object]:
+    """Return a channel's settings for display, with each non-empty secret replaced by None."""
+    return redact_settings(_get_channel_kind(channel), decrypt_settings(channel))
+
+
+def describe_channel_destination(channel: Channel) -> str:
+    """Return a channel's destination without secrets, or an empty string if decryption fails."""
+    try:
+        return _get_channel_kind(channel).describe(decrypt_settings(channel))
+    except DeliveryError:
+        return ""
+
+
+@transaction.atomic
+def delete_channel(channel: Channel) -> None:
+    """Delete a channel and its pending notifications."""
+    # Wait for transactions that are creating notifications for this channel.
+    Channel.objects.select_for_update().filter(pk=channel.pk).first()
+    _abandon_pending_notifications(channel)
+    channel.delete()
+
+
+def requeue_undelivered_alerts(channel_id: int, sent_by_ms: int | None = None) -> None:
+    """Schedule new notifications for the open problems that this channel failed to deliver.
+
+    If `sent_by_ms` is given, only notifications created up to that time are considered.
+    """
+    rows = Recipient.objects.filter(
+        channel=channel_id, closed_ms=None, ended_ms=None, notification__outcome=Notification.Outcome.GIVEN_UP
+    ).exclude(alert__state=AlertPhase.ENDED)
+    if sent_by_ms is not None:
+        rows = rows.filter(sent_ms__lte=sent_by_ms)
+    again = {"due_ms": F("sent_ms"), "notification": None}
+    rows.filter(first_sent_ms=F("sent_ms")).update(**again, sent_ms=None, first_sent_ms=None, incidents=[])
+    # The rest missed only a reminder, so they still need the resolution.
+    rows.update(**again)
+
+
+def has_problem_notifications() -> bool:
+    """Return False if the installation has channels, but none of them gets the problems that Warren detects."""
+    settings = set(Channel.objects.values_list("problems", flat=True))
+    return settings != {False}
+
+
+def _abandon_pending_notifications(channel: Channel) -> None:
+    """Cancel a disabled channel's pending notifications, because they would become outdated.
+
+    Open problems are then routed to the remaining channels.
+    """
+    waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE)
+    waiting.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
+    # A resolved notification may still be waiting for some recipients.
+    ends = Notification.objects.filter(channel=channel, kind=Notification.Kind.RESOLVED, next_try_ms__isnull=False)
+    ends.update(next_try_ms=None)
+    requeue_undelivered_alerts(channel.pk)
+
+
+def _retry_pending_notifications(channel: Channel) -> None:
+    """Retry pending notifications immediately, since the edit may have fixed the channel."""
+    waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE)
+    waiting.update(next_try_ms=channel.changed_ms)
+
+
+def _rename_channel_in_rules(before: str, now: str) -> None:
+    """Update the rules that refer to a renamed channel."""
+    for rule in Rule.objects.select_for_update():
+        if before in (*rule.notify, *rule.escalate_to):
+            Rule.objects.filter(pk=rule.pk).update(
+                notify=[now if name == before else name for name in rule.notify],
+                escalate_to=[now if name == before else name for name in rule.escalate_to],
+            )
+
+
+def _get_channel_kind(channel: Channel) -> ChannelKind:
+    return KINDS[channel.kind]
+
+
+def _save_channel(
+    channel: Channel, columns: Mapping[str, object], settings: Mapping[str, object] | None, by_whom: str
+) -> Channel:
+    problems: dict[str, str] = {}
+    old_name = channel.name
+    for name, value in columns.items():
+        setattr(channel, name, value.strip() if isinstance(value, str) else value)
+    if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
+        problems["name"] = f"The name must be one line of at most {_NAME_MOST} characters."
+    if channel.least not in ALERT_SEVERITIES:
+        problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
+    if settings is not None:
+        try:
+            before = decrypt_settings(channel) if channel.sealed else None
+        except DeliveryError:
+            # The encryption key is lost, so the user must enter all settings again.
+            before = None
+        entered, wrong = parse_settings(_get_channel_kind(channel), settings, before)
+        problems |= wrong
+        channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
+        # Earlier failures don't apply to the new settings.
+        channel.last_error, channel.failing_since_ms, channel.failure_told_ms = "", None, None
+    if problems:
+        raise FormError(problems)
+    channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]
+    try:
+        with transaction.atomic():
+            is_renamed = channel.pk is not None and old_name != channel.name
+            channel.save()
+            if is_renamed:
+                _rename_channel_in_rules(old_name, channel.name)
+            if not channel.enabled:
+                _abandon_pending_notifications(channel)
+            _retry_pending_notifications(channel)
+    except IntegrityError:
+        raise FormError({"name": f"A channel named {channel.name} already exists."}) from None
+    return channel

@@ -1,0 +1,369 @@
+"""Delivers notifications at least once, with one thread per channel so that none blocks another.
+
+If a worker dies during a delivery, its lease expires and the notification is resent with the same idempotency key.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import uuid
+from dataclasses import dataclass, replace
+from functools import partial
+
+import msgspec
+from celery.signals import worker_shutdown
+from django.conf import settings
+from django.db import connections, transaction
+from django.db.models import Exists, OuterRef, Q, QuerySet
+
+from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
+from brokers.core import clock, leases
+from brokers.core.clock import DAY_MS
+from brokers.core.leases import Lease
+from brokers.findings.models import SYSTEM_GROUP_PREFIX, SystemProblem
+from brokers.jobs.periodic import calls
+from brokers.jobs.periodic.parts import record_skip, run_part, store_part_results
+from brokers.messages.scans.job import ScanOutdatedError
+from brokers.notifications.channels.base import DeliveryError
+from brokers.notifications.channels.kinds import KINDS
+from brokers.notifications.channels.services import decrypt_settings, requeue_undelivered_alerts
+from brokers.notifications.message import Message, deserialize_notification, simplify_message
+from brokers.notifications.text.exceptions import add_exceptions
+from brokers.notifications.text.public_url import build_notification_link
+from brokers.problems.optional_text import OptionalText
+
+logger = logging.getLogger(__name__)
+
+# An attempt takes at most 10 s. If a worker dies, another one retries after this long.
+LEASE_MS = 20_000
+FIRST_WAIT_MS, LONGEST_WAIT_MS = 10_000, 900_000
+GIVEN_UP_AFTER_MS = DAY_MS
+# A rejected message will be rejected again unless someone fixes the receiver within minutes.
+MOST_REFUSALS = 6
+# After an outage this long, pending notifications are sent as soon as the channel recovers.
+LONG_FAILURE_MS = 30_000
+CHANNELS_AT_ONCE = 16
+CHANNEL_PART = "Delivery to channel {}"
+FORMATTING_PART = "Formatting for channel {}"
+# While new masking rules are applied to a scan, a notification waits this long. Then it is sent without exceptions.
+_MASKING_WAIT_MS, _MASKING_RETRY_MS = 60_000, 3000
+_MAX_DETAIL = 1000
+Outcome = Notification.Outcome
+
+
+def compute_backoff_ms(tries: int) -> int:
+    """Return the retry delay after the given number of failed attempts."""
+    doubled: int = FIRST_WAIT_MS * 2 ** min(tries - 1, 20)
+    return min(doubled, LONGEST_WAIT_MS)
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryResult:
+    """The result of one attempt to deliver a notification.
+
+    `missing` lists the recipients to retry after a partial delivery. `again_ms` is the retry delay that the receiver
+    requested, or 0.
+    """
+
+    detail: str
+    is_delivered: bool
+    is_refused: bool = False
+    missing: tuple[str, ...] = ()
+    again_ms: int = 0
+
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether the receiver is unavailable, as opposed to having rejected this one message."""
+        return not (self.is_delivered or self.is_refused or self.missing)
+
+
+class DeliveryThreads:
+    """Manages this process's delivery threads, one per channel."""
+
+    def __init__(self) -> None:
+        self._threads: dict[int, threading.Thread] = {}
+        self._looking = threading.Lock()
+
+    def start_due_deliveries(self) -> int:
+        """Start a thread for each channel with due notifications, and return how many were started."""
+        with self._looking:
+            self._threads = {pk: thread for pk, thread in self._threads.items() if not _can_replace_thread(thread)}
+            waiting = set(get_due_notifications().order_by().values_list("channel_id", flat=True).distinct()) - set(
+                self._threads
+            )
+            begun = sorted(waiting)[: CHANNELS_AT_ONCE - len(self._threads)]
+            for channel_id in begun:
+                thread = threading.Thread(
+                    target=self._send_channel_notifications, args=(channel_id,), name=f"channel {channel_id}"
+                )
+                self._threads[channel_id] = thread
+                thread.start()
+            return len(begun)
+
+    def join(self, seconds: float | None = None) -> None:
+        """Wait for running deliveries to finish."""
+        for thread in list(self._threads.values()):
+            thread.join(seconds)
+
+    def _send_channel_notifications(self, channel_id: int) -> None:
+        try:
+            send_due_notifications(channel_id)
+        finally:
+            connections.close_all()
+
+
+def _can_replace_thread(thread: threading.Thread) -> bool:
+    """Return whether a thread has ended, or hangs in a nested part that a new thread would skip."""
+    stack = calls.list_stacks().get(thread.ident or 0, ())
+    return not thread.is_alive() or (len(stack) > 1 and calls.is_hung(stack))
+
+
+courier = DeliveryThreads()
+
+
+def deliver() -> int:
+    """Start delivering the notifications that are due."""
+    return courier.start_due_deliveries()
+
+
+@worker_shutdown.connect
+def _wait_for_deliveries(**_: object) -> None:
+    courier.join(LEASE_MS / 1000)
+
+
+def get_due_notifications() -> QuerySet[Notification]:
+    """Return the notifications that are ready to send, those with the fewest failed attempts first.
+
+    This order keeps a failing notification from blocking the others.
+
+    A notification is not ready while an earlier one for the same channel and group is pending. This ensures that
+    "resolved" never arrives before "firing".
+    """
+    now = clock.now_ms()
+    before = Notification.objects.filter(
+        channel=OuterRef("channel"),
+        group=OuterRef("group"),
+        pk__lt=OuterRef("pk"),
+        outcome=Outcome.DUE,
+    ).exclude(group="")
+    rows = Notification.objects.filter(
+        leases.build_available_lease_filter(now, LEASE_MS), next_try_ms__lte=now, channel__enabled=True
+    )
+    return rows.filter(~Exists(before)).order_by("tries", "pk")
+
+
+def send_due_notifications(channel_id: int) -> None:
+    """Send a channel's due notifications, stopping if its receiver is unreachable."""
+    name = CHANNEL_PART.format(channel_id)
+    has_more = True
+    while has_more:
+        with store_part_results():
+            has_more = run_part(name, 0, partial(_send_next_notification, channel_id), default=False, limit_s=60)
+
+
+def _send_next_notification(channel_id: int) -> bool:
+    """Return whether to continue with the channel's next notification."""
+    due = get_due_notifications().filter(channel_id=channel_id)
+    row = due.values_list("pk", flat=True).first()
+    if row is None:
+        record_skip()
+        return False
+    lease = leases.acquire_lease(
+        Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=clock.now_ms())
+    )
+    if lease is None:
+        return True  # another process is sending it
+    notification = Notification.objects.select_related("channel").get(pk=row)
+    return not _deliver_notification(notification, lease).is_unreachable
+
+
+def send_test(channel: Channel) -> DeliveryResult:
+    """Send a test notification without retries and return the result. Takes up to ten seconds."""
+    now = clock.now_ms()
+    message = Message(
+        status=Notification.Kind.TEST.value,
+        title="Test from Warren",
+        at_ms=now,
+        lines=(f"This is a test notification for the channel {channel.name}.",),
+        severity="notice",
+        link=build_notification_link(settings.WARREN_BASE_PATH),
+    )
+    notification = Notification.objects.create(
+        key=generate_notification_key(),
+        channel=channel,
+        kind=Notification.Kind.TEST,
+        message=msgspec.to_builtins(message),
+        created_ms=now,
+        next_try_ms=None,
+    )
+    lease = leases.acquire_lease(Notification.objects.filter(pk=notification.pk), LEASE_MS)
+    if lease is None:
+        raise RuntimeError("A new notification has no lease yet.")
+    return _deliver_notification(notification, lease, once=True)
+
+
+def _deliver_notification(notification: Notification, lease: Lease, *, once: bool = False) -> DeliveryResult:
+    """Make one delivery attempt and record the result."""
+    message = deserialize_notification(notification.message)
+    if notification.outcome == Outcome.SENT:
+        message, holds = _drop_outdated_alerts(notification, message)
+        if not holds:
+            lease.release(next_try_ms=None)
+            return DeliveryResult("", is_delivered=True)
+    began = clock.now_ms()
+    if notification.channel.message_text and notification.kind == Notification.Kind.FIRING:
+        add = partial(_try_adding_exceptions, message)
+        added = OptionalText.EXCEPTIONS.build(notification.broker_id or 0, add, default=message)
+        if not lease.renew():
+            return DeliveryResult("Another thread has taken over this notification.", is_delivered=False)
+        if isinstance(added, Message):
+            message = added
+        elif abs(began - notification.created_ms) < _MASKING_WAIT_MS:
+            lease.release(next_try_ms=began + _MASKING_RETRY_MS)
+            return DeliveryResult(added.detail, is_delivered=False)
+    receipt = attempt_delivery(notification.channel, message, notification.key)
+    if any(subject.exception for subject in message.objects) and ": " in receipt.detail:
+        # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
+        receipt = replace(receipt, detail=f"{receipt.detail.partition(': ')[0]}. Send a test for details.")
+    with transaction.atomic():
+        _record_attempt(notification, lease, receipt, began, once=once)
+    return receipt
+
+
+def _try_adding_exceptions(message: Message) -> Message | ScanOutdatedError:
+    try:
+        return add_exceptions(message)
+    except ScanOutdatedError as error:
+        return error
+
+
+def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryResult:
+    """Send a message through a channel and return the result without recording it.
+
+    If the channel's own code crashes on the message, a simplified message is sent instead.
+    """
+    send = partial(_send_message, channel, message, key)
+    if receipt := run_part(FORMATTING_PART.format(channel.pk), 0, send, default=None, limit_s=30):
+        return receipt
+    try:
+        return _send_message(channel, simplify_message(message), key)
+    except Exception as error:
+        logger.exception("A notification to %s failed unexpectedly.", channel.name)
+        return DeliveryResult(f"Unexpected error: {type(error).__name__}. See the log for details.", is_delivered=False)
+
+
+def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResult:
+    try:
+        return DeliveryResult(
+            KINDS[channel.kind].send(decrypt_settings(channel), message, key)[:_MAX_DETAIL], is_delivered=True
+        )
+    except DeliveryError as error:
+        return DeliveryResult(
+            error.detail[:_MAX_DETAIL],
+            is_delivered=False,
+            is_refused=error.refused,
+            missing=error.missing,
+            again_ms=error.again_ms,
+        )
+
+
+def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple[Message, bool]:
+    """Remove outdated alerts from a notification before it is retried.
+
+    Return the updated message and whether it still needs to be sent.
+    """
+    rows = Recipient.objects.filter(channel=notification.channel_id, closed_ms=None).exclude(
+        alert__state=AlertPhase.ENDED
+    )
+    if notification.kind == Notification.Kind.RESOLVED:
+        if set(message.recipients) & set(message.incidents):
+            return message, True  # these incidents are resolved, even if new alerts have fired since
+        return message, not rows.filter(group=notification.group, sent_ms__gt=notification.created_ms).exists()
+    if notification.group.startswith(SYSTEM_GROUP_PREFIX):
+        return message, _is_current_system_notification(notification)
+    if notification.kind != Notification.Kind.FIRING:
+        return message, True
+    firing = {alert or -pk for alert, pk in rows.filter(notification=notification).values_list("alert", "pk")}
+    objects = tuple(subject for subject in message.objects if subject.alert in firing)
+    return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
+
+
+def _is_current_system_notification(notification: Notification) -> bool:
+    """Return whether the system problem is still open, and the channel has no newer notification about it."""
+    problem_id = int(notification.group.removeprefix(SYSTEM_GROUP_PREFIX))
+    newer = Notification.objects.filter(
+        channel=notification.channel_id, group=notification.group, pk__gt=notification.pk
+    )
+    return SystemProblem.objects.filter(pk=problem_id, ended_ms=None).exists() and not newer.exists()
+
+
+def _record_attempt(
+    notification: Notification, lease: Lease, receipt: DeliveryResult, began_ms: int, *, once: bool
+) -> None:
+    now, tries = clock.now_ms(), notification.tries + 1
+    is_sent = notification.outcome == Outcome.SENT
+    is_repeated = is_sent and not notification.message.get("recipients")
+    if not (is_repeated and receipt.is_delivered):
+        Attempt.objects.create(
+            notification=notification,
+            at_ms=began_ms,
+            took_ms=max(0, now - began_ms),
+            error="" if receipt.is_delivered else receipt.detail,
+        )
+    channel = Channel.objects.filter(pk=notification.channel_id)
+    if receipt.is_delivered:
+        repeat_ms = KINDS[notification.channel.kind].repeat_ms
+        is_system = notification.group.startswith(SYSTEM_GROUP_PREFIX)
+        is_channel_problem = is_system and notification.kind == Notification.Kind.CHANNEL
+        repeats = repeat_ms and (notification.kind == Notification.Kind.FIRING or is_channel_problem)
+        lease.release(outcome=Outcome.SENT, tries=tries, next_try_ms=now + repeat_ms if repeats else None)
+        _retry_notifications_after_outage(notification.channel_id, now)
+        channel.update(last_ms=now, last_error="", failing_since_ms=None, failure_told_ms=None)
+        # Otherwise, two channels that reject the same alert would report each other's failures forever.
+        if not (is_repeated or is_system or notification.kind == Notification.Kind.CHANNEL):
+            requeue_undelivered_alerts(notification.channel_id)
+        return
+    channel.update(last_ms=now, last_error=receipt.detail)
+    # A failed test loses no alert, and the user who sent it sees the error.
+    if notification.kind != Notification.Kind.TEST:
+        channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
+    again_ms = now + (receipt.again_ms or compute_backoff_ms(1 if is_repeated else tries))
+    if is_repeated:
+        lease.release(next_try_ms=again_ms)
+    elif once or (receipt.is_refused and tries >= MOST_REFUSALS) or now - notification.created_ms >= GIVEN_UP_AFTER_MS:
+        outcome = Outcome.SENT if is_sent or receipt.missing else Outcome.GIVEN_UP
+        lease.release(outcome=outcome, tries=tries, next_try_ms=None)
+    elif receipt.missing:
+        # Mark it as sent so that later notifications aren't blocked.
+        message = {**notification.message, "recipients": list(receipt.missing)}
+        lease.release(outcome=Outcome.SENT, message=message, tries=tries, next_try_ms=again_ms)
+    else:
+        lease.release(tries=tries, next_try_ms=again_ms)
+    if receipt.is_unreachable:
+        _postpone_due_notifications(notification.channel_id, now, receipt.again_ms or FIRST_WAIT_MS)
+
+
+def _postpone_due_notifications(channel_id: int, now: int, pause_ms: int) -> None:
+    """Postpone the notifications of an unreachable channel by `pause_ms`.
+
+    Notifications that are more than a day old are canceled instead. A new notification is scheduled for any of their
+    alerts that are still firing.
+    """
+    others = Notification.objects.filter(
+        leases.build_available_lease_filter(now, LEASE_MS), channel=channel_id, outcome=Outcome.DUE
+    )
+    others.filter(next_try_ms__lte=now).update(next_try_ms=now + pause_ms)
+    others.filter(created_ms__lte=now - GIVEN_UP_AFTER_MS).update(outcome=Outcome.GIVEN_UP, next_try_ms=None)
+    requeue_undelivered_alerts(channel_id, now - GIVEN_UP_AFTER_MS)
+
+
+def _retry_notifications_after_outage(channel_id: int, now: int) -> None:
+    """Schedule a channel's pending notifications for immediate retry after a long outage has ended."""
+    if Channel.objects.filter(pk=channel_id, failing_since_ms__lte=now - LONG_FAILURE_MS).exists():
+        waiting = Notification.objects.filter(channel=channel_id, outcome=Outcome.DUE, next_try_ms__gt=now)
+        waiting.update(next_try_ms=now)
+
+
+def generate_notification_key() -> str:
+    return uuid.uuid4().hex

@@ -1,0 +1,1 @@
+"""Decides which channels are notified about a problem, and when."""

@@ -1,0 +1,154 @@
+"""Turns open problems into the evidence that channels are notified about.
+
+A problem's evidence is each of its alerts, and what Warren detected without a rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from brokers.alerts.causes import get_topic
+from brokers.alerts.models import AlertPhase, Hold, Rule
+from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
+from brokers.core.severity import RANKS, Severity
+from brokers.findings.codes import Code
+from brokers.findings.faults import BACKLOG
+from brokers.findings.finding import Finding
+from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope
+from brokers.metrics.series.metrics import Kind
+from brokers.problems.problem import AlertReport, Incident, Problem, ProblemStatus
+from brokers.problems.queue_incidents import is_loss
+from brokers.status.broker_facts import BrokerFacts
+
+# How long a detected problem must last before it notifies, so that a deploy or a restart stays quiet.
+WARNING_DELAY_MS = 120_000
+CRITICAL_DELAY_MS = 30_000
+
+
+@dataclass(slots=True, eq=False)
+class Evidence:
+    """An alert, or a problem that Warren detected itself. `hold` is why it must not notify now, if any."""
+
+    problem: Problem
+    key: str
+    title: str
+    severity: str
+    began_ms: int
+    alert: AlertReport | None = None
+    hold: str = ""
+
+    @classmethod
+    def from_alert(cls, problem: Problem, alert: AlertReport) -> Evidence:
+        return cls(problem, problem.fault.key, alert.rule.name, alert.severity, alert.began_ms, alert)
+
+    @property
+    def id(self) -> int | str:
+        """The same value as `Recipient.evidence_id`."""
+        return self.alert.id if self.alert else self.key
+
+    @property
+    def rule(self) -> Rule | None:
+        return self.alert.rule if self.alert else None
+
+    @property
+    def incident(self) -> Incident | None:
+        """The outage or stopped application whose notification includes this. Alerts are grouped by rule instead."""
+        incident = self.problem.incident
+        return None if self.alert or self.is_event or incident is None or incident.queue else incident
+
+    @property
+    def source_queue(self) -> str:
+        """The queue whose symptoms share a notification with this, if any."""
+        incident = self.problem.incident
+        return "" if self.is_event or (incident and not incident.queue) else self.problem.source_queue
+
+    @property
+    def finding(self) -> Finding | None:
+        return None if self.alert else self.problem.finding
+
+    @property
+    def is_event(self) -> bool:
+        return self.finding is not None and self.finding.is_event
+
+    @property
+    def is_loss(self) -> bool:
+        return self.problem.fault.code == Code.LOSING_MESSAGES if self.alert else is_loss(self.problem)
+
+    @property
+    def topic(self) -> str:
+        return get_topic(self.problem.fault, None if self.alert else self.problem.failed_health_check, self.rule)
+
+    @property
+    def level(self) -> int:
+        """Each level of a detected problem is sent and resolved separately: slow, stopped, critical."""
+        if self.alert or self.problem.failed_health_check is Code.FALLING_BEHIND:
+            return 0
+        return 2 if self.severity == Severity.CRITICAL else 1
+
+    @property
+    def delay_ms(self) -> int:
+        if self.finding and self.finding.delay_ms is not None:
+            return self.finding.delay_ms
+        if self.alert or self.is_event:
+            return 0
+        return CRITICAL_DELAY_MS if self.severity == Severity.CRITICAL else WARNING_DELAY_MS
+
+    @property
+    def is_later_symptom(self) -> bool:
+        """Whether this is held by an acknowledgment of its queue's incident from before it was reported."""
+        scope = self.problem.acknowledged_scope
+        if self.hold != Hold.ACKNOWLEDGED or not self.problem.source_queue or scope not in INCIDENT_SCOPES:
+            return False
+        fired_later = self.alert is not None and (self.alert.acknowledged_ms or 0) < (self.alert.fired_ms or 0)
+        return fired_later or scope == AcknowledgmentScope.INHERITED
+
+    def without_acknowledgment(self) -> Evidence:
+        is_recovering = self.alert is not None and self.alert.state != AlertPhase.FIRING
+        return replace(self, hold=Hold.RECOVERING if is_recovering else "")
+
+    def is_silenced_by(self, silences: BrokerSilences) -> bool:
+        return any(
+            one.rule_id in {None, self.rule and self.rule.pk} and is_severity_covered_by_silence(one, self.severity)
+            for one in silences.find_silences_for_problem(self.problem.fault, is_loss=self.problem.may_lose_messages)
+        )
+
+
+def list_evidence(
+    facts: BrokerFacts, problems: Iterable[Problem], silences: BrokerSilences, now_ms: int
+) -> list[Evidence]:
+    """Return the evidence of one broker's problems."""
+    found = [evidence for problem in problems for evidence in iter_evidence(problem, now_ms)]
+    for evidence in found:
+        evidence.hold = _find_hold(facts, evidence, silences)
+    return found
+
+
+def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
+    fault = problem.fault
+    for alert in problem.alerts:
+        # A pending alert matters only if it may turn out to be the cause of other alerts.
+        if not alert.is_pending or get_topic(fault, None, alert.rule):
+            yield Evidence.from_alert(problem, alert)
+    if (detection := problem.detection) and not detection.is_follow_up:
+        # An alert on a backlog may be weeks older than what Warren detected.
+        since_ms = None if problem.alerts and fault.code == BACKLOG else problem.reported_since_ms
+        if problem.finding and problem.finding.is_event:
+            since_ms = problem.finding.since_ms or since_ms
+        yield Evidence(problem, fault.key, detection.title, str(detection.severity), since_ms or now_ms)
+
+
+def _find_hold(facts: BrokerFacts, evidence: Evidence, silences: BrokerSilences) -> str:
+    problem, alert = evidence.problem, evidence.alert
+    if evidence.is_silenced_by(silences):
+        return Hold.SILENCED
+    if problem.broker.paused:
+        return Hold.NO_DATA
+    if alert:
+        if alert.acknowledged_ms is not None:
+            return Hold.ACKNOWLEDGED
+        return "" if alert.state == AlertPhase.FIRING else Hold.PENDING if alert.is_pending else Hold.RECOVERING
+    covered = problem.stored.acknowledged_severity if problem.stored else ""
+    if problem.status is ProblemStatus.ACKNOWLEDGED or (covered and RANKS[covered] <= RANKS[evidence.severity]):
+        return Hold.ACKNOWLEDGED
+    return "" if facts.has_fresh_data or problem.fault.kind == Kind.BROKER else Hold.NO_DATA

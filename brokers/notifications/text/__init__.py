@@ -1,0 +1,1 @@
+"""Builds the text and links of notifications."""

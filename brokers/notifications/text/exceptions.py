@@ -1,0 +1,57 @@
+"""Adds the exceptions of failure groups to a notification just before it is sent.
+
+The stored notification never contains them, so the channel's current setting and the current masking rules apply.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brokers.messages.scans.group_rows import find_scanned_group
+from brokers.messages.scans.index import GroupSummary, load_summary
+from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
+from brokers.messages.scans.store import ScanUnavailableError
+from brokers.notifications.message import Message
+from brokers.rabbitmq.errors import truncate_as_single_line
+
+_MAX_LENGTH = 300
+
+
+def add_exceptions(message: Message) -> Message:
+    """Return the message with the masked exceptions. Raises ScanOutdatedError while new masking rules are applied."""
+    objects, lines, refreshed = [], {}, set[tuple[int, str]]()
+    for subject in message.objects:
+        if exception := subject.failure_group and _read_exception(subject.failure_group, refreshed):
+            lines[subject.line] = f"{subject.line} Error: {exception}"
+            if message.count == 1:
+                # The text of a single problem has only the end of its line.
+                lines |= {
+                    line: f"{line} Error: {exception}" for line in message.lines if line and subject.line.endswith(line)
+                }
+            objects.append(replace(subject, line=lines[subject.line], exception=exception))
+        else:
+            objects.append(subject)
+    return replace(message, objects=tuple(objects), lines=tuple(lines.get(line, line) for line in message.lines))
+
+
+def _read_exception(group_id: int, refreshed: set[tuple[int, str]]) -> str:
+    if (scanned := find_scanned_group(group_id)) is None:
+        return ""
+    scan = scanned.scan
+    try:
+        if (scan.pk, scan.version) not in refreshed:
+            refresh_scan(scan)
+            refreshed.add((scan.pk, scan.version))
+        summary = load_summary(scan, scanned)
+    except ScanOutdatedError:
+        raise
+    except ScanUnavailableError:
+        return ""
+    return format_exception(summary)
+
+
+def format_exception(summary: GroupSummary) -> str:
+    """Return a failure group's latest exception as one line."""
+    has_both = summary.exception and summary.message
+    text = f"{summary.name}: {summary.message}" if has_both else summary.message or summary.title
+    return truncate_as_single_line(text, _MAX_LENGTH)

@@ -1,1 +1,0 @@
-"""Background tasks that detect problems and record when they start and end."""

@@ -1,8 +1,0 @@
-"""Reports shovels and federation links that are down, blocked or restarting over and over."""
-
-from brokers.problems.detection.detector import Detector, Schedule
-from brokers.problems.detection.detectors.links.detect import detect_broken_links
-
-DETECTOR = Detector(
-    name="links", label="Shovel and federation check", detect=detect_broken_links, schedule=Schedule.URGENT
-)

@@ -1,8 +1,0 @@
-"""Reports queues whose steady traffic stopped beside an event that explains it."""
-
-from brokers.problems.detection.detector import Detector, Schedule
-from brokers.problems.detection.detectors.stopped_traffic.detect import detect_stopped_traffic
-
-DETECTOR = Detector(
-    name="stopped_traffic", label="Stopped traffic check", detect=detect_stopped_traffic, schedule=Schedule.URGENT
-)

@@ -1,1 +1,0 @@
-"""Merges findings and alerts into problems, and groups the problems that share a cause."""

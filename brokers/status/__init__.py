@@ -1,0 +1,1 @@
+"""Summarizes a broker's latest poll for pages and detectors. It reports no faults."""

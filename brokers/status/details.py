@@ -1,0 +1,91 @@
+"""Decodes the stored definitions of queues and other broker objects.
+
+Queues with identical definitions share one cached result.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import TypeVar
+
+import msgspec
+
+from brokers.core.object_cache import cache_per_object
+from brokers.rabbitmq.libraries.client_names import normalize_client_name
+from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.slots import KnownObject
+from brokers.status.queue_capacity import LengthLimit, get_length_limit
+
+T = TypeVar("T")
+_ADDRESS = re.compile(r"@(\d+(\.\d+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)\Z")
+
+
+@dataclass(frozen=True, slots=True)
+class QueueTraits:
+    """The properties of a queue that affect its health checks.
+
+    - `holds_dead_letters`: whether the queue is a dead-letter queue.
+    - `needs_consumer`: whether the queue is expected to have consumers.
+    - `loses_above`: the length limit above which messages are lost. None if there is no limit, or if the excess
+      messages are dead-lettered.
+    - `broken`: whether the queue is down or has lost its quorum.
+    - `paused`: whether delivery from the queue was paused on purpose.
+    """
+
+    holds_dead_letters: bool
+    needs_consumer: bool
+    loses_above: LengthLimit | None
+    broken: bool
+    paused: bool = False
+    stream: bool = False
+    super_stream: str = ""
+    # Messages stay here until they expire, as in a retry's delay queue.
+    delays: bool = False
+    # The names of its stuck consumers.
+    stuck: tuple[str, ...] = ()
+    # The applications that subscribe to it or last did: connection names without instance IDs, or `user@address`.
+    last_consumers: tuple[str, ...] = ()
+
+
+def get_queue_traits(queue: KnownObject) -> QueueTraits:
+    """Return the properties of a queue that affect its health checks.
+
+    Queues with identical definitions share one cached result.
+    """
+    return _decode_traits(queue.detail)
+
+
+@cache_per_object
+def _decode_traits(raw: bytes) -> QueueTraits:
+    detail = decode_object_detail(raw, QueueDetail)
+    is_dlq, limit = detail.is_dead_letter_queue, get_length_limit(detail)
+    return QueueTraits(
+        holds_dead_letters=is_dlq,
+        needs_consumer=not (is_dlq or detail.waits or detail.role_unknown) and detail.type not in {None, "stream"},
+        loses_above=None if limit is None or limit.dead_letters else limit,
+        broken=detail.state in DOWN or detail.state == "minority",
+        paused=detail.state == "paused",
+        stream=detail.type == "stream",
+        super_stream=detail.super_stream,
+        delays=detail.waits or detail.delays_in_worker,
+        stuck=detail.stuck_consumers,
+        last_consumers=tuple(sorted({get_application_name(client) for client in detail.last_clients})),
+    )
+
+
+def get_application_name(client: str) -> str:
+    return client if _ADDRESS.search(client) else normalize_client_name(client).rstrip("*-_.:#@/ ") or client
+
+
+def describe_application(name: str) -> str:
+    """Return one of `last_consumers` without its IP address, which not every member may see."""
+    return f"user {_ADDRESS.sub('', name)}" if _ADDRESS.search(name) else name
+
+
+def decode_object_detail(raw: bytes, kind: type[T]) -> T:
+    """Decode an object's stored details. Return an empty instance of `kind` if they are unreadable."""
+    try:
+        return msgspec.json.decode(raw or b"{}", type=kind)
+    except msgspec.MsgspecError:
+        return kind()
