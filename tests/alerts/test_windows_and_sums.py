@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.alerts.backtest import load_backtest_objects, read_aggregate_history, run_backtest
+from brokers.alerts.evaluation.aggregation import MovingAverage
 from brokers.alerts.evaluation.evaluate import evaluate_rules
-from brokers.alerts.evaluation.moving_average import MovingAverage
 from brokers.alerts.models import Alert, Watch
 from brokers.alerts.rules.compiled_rule import compile_rule
 from brokers.alerts.text import words

@@ -22,8 +22,8 @@ from dashboard.audit_log import forwarding
 from dashboard.audit_log.due_check import get_unforwarded_entries, has_entries_ready_to_forward
 from dashboard.audit_log.forwarding import forward_entries
 from dashboard.audit_log.models import ForwardingState
-from dashboard.audit_log.syslog_format import build_frames
 from dashboard.audit_log.tls import CA_FILE, CERT_FILE, KEY_FILE
+from dashboard.audit_log.transports import build_frames
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.local_checks import check_settings
 from dashboard.install.checks.service_checks import check_audit_forwarding

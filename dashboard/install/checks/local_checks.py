@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from difflib import get_close_matches
 from pathlib import Path
 
 from django.conf import settings
@@ -11,8 +13,10 @@ from django.conf import settings
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config import environment as env
 from dashboard.core.config.data_folder import DATABASE
+from dashboard.core.config.environment import FILE_SUFFIX
 from dashboard.core.config.settings_catalog import VARIABLES
-from dashboard.install.checks.setting_names import find_misspelled_settings
+
+_PREFIX = "WARREN_"
 
 
 def check_settings(environment: Mapping[str, str] = os.environ) -> Iterator[Finding]:
@@ -119,3 +123,24 @@ def check_data_folder() -> Finding:
             "Free up disk space, or keep less history (WARREN_HISTORY_HOURS and each broker's retention).",
         )
     return Finding("Data folder", f"{folder} is writable and has {free_mb:,} MiB free.")
+
+
+def find_misspelled_settings(names: Iterable[str]) -> Iterator[Finding]:
+    # The common prefix would make all names look alike.
+    known = [name.removeprefix(_PREFIX) for name in VARIABLES]
+    for name in sorted({*names} - VARIABLES):
+        if name.startswith(("WARREN_TEST_", "WARREN_BENCH_")):
+            continue
+        prefix, _, rest = name.upper().replace("-", "_").partition("_")
+        has_misspelled_prefix = {rest, rest.removesuffix(FILE_SUFFIX)} & {*known} and get_close_matches(
+            prefix, ["WARREN"], cutoff=0.8
+        )
+        if prefix != "WARREN" and not has_misspelled_prefix:
+            continue
+        candidates = [*known]
+        if rest.endswith(FILE_SUFFIX):
+            candidates += [other + FILE_SUFFIX for other in known if not other.endswith((FILE_SUFFIX, "_DIR"))]
+        rest = re.sub(r"^(DATABASE|REDIS)_(HOST|PORT|USER|PASSWORD|NAME)$", r"\1_URL", rest.replace("DB_", "DATABASE_"))
+        closest = get_close_matches(rest, candidates, 1, cutoff=0.55)
+        remedy = f"Did you mean {_PREFIX}{closest[0]}?" if closest else "See Settings in the manual."
+        yield Finding("Settings", f"{name} is not a Warren setting and has no effect.", remedy)

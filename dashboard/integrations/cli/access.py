@@ -2,24 +2,79 @@
 
 from __future__ import annotations
 
+import io
 import json
+import sys
 from argparse import Namespace
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, cast
 
+from brokers.core.text_encoding import FileError, parse_json, read_json, split_lines
+from brokers.rabbitmq.permissions.question import OF_DECLARATIONS, QuestionError, parse_access_question
 from dashboard.integrations.cli.access_arguments import SEVERITIES
-from dashboard.integrations.cli.access_io import QuestionReader, read_plan_file, read_question
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.main import get_error_status
-from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr
+from dashboard.integrations.cli.output import CliError, Json, print_json, print_line, print_to_stderr, read_file
 
 _BATCH_SIZE: Final = 500
 _DECISION_STATUS: Final = {True: 0, False: 1, None: 2}
 # These findings fail, or don't, at any level of --fail-on.
 _FAILS: Final = {"unresolved": True, "matches_nothing": False}
 _FINDING_TEXT_FIELDS: Final = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix")
+_MAX_LINE_BYTES: Final = 1_000_000
+# Far more than the largest number of edits needs.
+_MAX_PLAN_BYTES: Final = 10_000_000
+
+
+def read_question(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the validated fields of `access may`. Raises CliError."""
+    fields = {name: options[name] for name in ("user", "vhost", "operation")}
+    for pair in options["arguments"]:
+        name, equals, value = pair.partition("=")
+        if not equals:
+            raise CliError(f"Write {pair!r} as NAME=VALUE, such as queue={pair}.")
+        fields[name if name in OF_DECLARATIONS else name.replace("-", "_")] = value
+    try:
+        parse_access_question(fields)
+    except QuestionError as error:
+        raise CliError(str(error)) from error
+    return fields
+
+
+def read_plan_file(name: str) -> Any:
+    """Return the JSON in a file of edits. Raises CliError."""
+    data = read_file(name, _MAX_PLAN_BYTES + 1)
+    if len(data) > _MAX_PLAN_BYTES:
+        raise CliError(
+            f"{name}: The file is larger than {_MAX_PLAN_BYTES // 1_000_000} MB. Split it into several plans."
+        )
+    try:
+        return read_json(data)
+    except FileError as error:
+        raise CliError(f"{name}: {error}") from error
+
+
+class QuestionReader:
+    """Yields the valid questions on standard input, and reports the other lines."""
+
+    def __init__(self) -> None:
+        self.has_errors = False
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        try:
+            for number, line in split_lines(cast("io.BufferedReader", sys.stdin.buffer), _MAX_LINE_BYTES):
+                try:
+                    fields = parse_json(line, first_line=number)
+                    parse_access_question(fields)
+                except (QuestionError, FileError) as error:
+                    self.has_errors = True
+                    print_to_stderr(str(error) if isinstance(error, FileError) else f"Line {number}: {error}")
+                else:
+                    yield fields
+        except FileError as error:
+            raise CliError(str(error)) from error
 
 
 class AccessTransport(Protocol):

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
+from io import BytesIO
 from typing import Any, Final
 
+import msgspec
+from django.core.exceptions import SuspiciousOperation
+from django.core.files.uploadedfile import UploadedFile
 from django.http import Http404, HttpRequest, HttpResponse
+from django.http.multipartparser import MultiPartParserError
 
+from brokers.core.text_encoding import FileError, decode_text, parse_json
 from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
@@ -24,7 +31,6 @@ from dashboard.integrations.gateway.broker_reads import SHARED, check_credential
 from dashboard.integrations.gateway.direct_connections import replace_node_name_with_alias
 from dashboard.integrations.gateway.messages import serialize_peeked_messages
 from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_locked_out
-from dashboard.integrations.gateway.request_body import parse_json_body, read_uploaded_json_file
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
 from dashboard.integrations.gateway.routes import Route, RouteRequirement
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
@@ -39,6 +45,7 @@ _CONSUMES_MASKED: Final = (
     "Nothing was read. This request removes messages from the queue, so their masked values would be lost. "
     f"Use ack_requeue_true, or send a {_REVEAL_HEADER} header if you have the permission to reveal masked data."
 )
+_HOW_TO_UPLOAD = "Upload the definitions in the form field `file`: curl -F file=@definitions.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,3 +181,44 @@ def _parse_limit(value: object) -> int | None:
     number = float(str(value))
     # RabbitMQ counts down to zero, so a negative count gets the whole queue.
     return int(number) if -1 < number < _UNLIMITED else _UNLIMITED
+
+
+def parse_json_body(body: bytes, *, required: bool) -> dict[str, Any]:
+    """Parse a JSON request body into a dict.
+
+    If the JSON is invalid, return an empty dict, or raise ActionRefusedError if `required` is true. Pass
+    `required=True` if the body is needed for auditing or permission checks.
+    """
+    if not body.strip():
+        return {}
+    try:
+        fields = msgspec.json.decode(body.removeprefix(codecs.BOM_UTF8))
+    except (ValueError, RecursionError) as error:
+        if not required:
+            return {}
+        raise ActionRefusedError(f"The request body is not valid JSON in UTF-8: {error}") from error
+    return fields if isinstance(fields, dict) else {}
+
+
+def read_uploaded_json_file(request: HttpRequest, body: bytes) -> bytes:
+    """Return the content of the JSON file uploaded in a multipart request, encoded as UTF-8.
+
+    Raises ActionRefusedError if the file is missing or invalid.
+    """
+    try:
+        _, files = request.parse_file_upload({**request.META, "CONTENT_LENGTH": len(body)}, BytesIO(body))
+    except (MultiPartParserError, SuspiciousOperation) as error:
+        raise ActionRefusedError(f"Invalid multipart body. {_HOW_TO_UPLOAD}") from error
+    try:
+        upload = files.get("file")
+        if not isinstance(upload, UploadedFile):
+            raise ActionRefusedError(f"The request has no file. {_HOW_TO_UPLOAD}")
+        text = decode_text(upload.read())
+        parse_json(text)
+    except FileError as error:
+        raise ActionRefusedError(str(error)) from error
+    finally:
+        for _, uploads in files.lists():
+            for part in uploads:
+                part.close()
+    return text.encode()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from django.conf import settings
 from django.db.models import Count, Min, Sum
@@ -10,6 +10,8 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from brokers.findings.models import SystemProblem
+from brokers.jobs.periodic.parts import run_part
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.models import Snapshot, Span
@@ -19,9 +21,49 @@ from brokers.polling.state import Condition, get_broker_state
 from brokers.registry.models import Broker
 from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
-from dashboard.integrations.prometheus.system_metrics import SystemMetricsCollector
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus, read_system_status
 from dashboard.shell.live.snapshot_watcher import count_open_sockets
+
+
+class SystemMetricsCollector(Collector):
+    def __init__(self, status: SystemStatus) -> None:
+        self.status = status
+
+    def collect(self) -> Iterator[Metric]:
+        """A failure here must not cost the scrape its broker metrics."""
+        metrics = run_part("System metrics", 0, lambda: list(self._iter_metrics()), default=None)
+        yield from metrics or [_build_health_gauge(is_healthy=False)]
+
+    def _iter_metrics(self) -> Iterator[Metric]:
+        status = self.status
+        yield _build_health_gauge(is_healthy=not status.heartbeat_blockers)
+        counts = {kind: sum(one.kind == kind for one in status.problems) for kind in SystemProblem.Kind.values}
+        yield _build_gauge("system_problems", "Open problems of Warren itself.", "kind", counts)
+        failing = {task.name: task.is_failing for task in status.tasks}
+        yield _build_gauge("task_failing", "1 if the background task keeps failing.", "task", failing)
+        times = {task.name: task.succeeded_ms / 1000 for task in status.tasks if task.succeeded_ms}
+        yield _build_gauge("task_last_success_timestamp_seconds", "The task's last success.", "task", times)
+        failing = {channel.name: channel in status.failing_channels for channel in status.channels}
+        yield _build_gauge("channel_failing", "1 if the notification channel keeps failing.", "channel", failing)
+        note = "The broker is empty for the backup command."
+        failing = {backup.broker: backup.is_failing for backup in status.backups}
+        yield _build_gauge("backup_failing", f"1 if the backup is failing. {note}", "broker", failing)
+        times = {backup.broker: backup.succeeded_ms / 1000 for backup in status.backups if backup.succeeded_ms}
+        yield _build_gauge("backup_last_success_timestamp_seconds", f"The last backup. {note}", "broker", times)
+        yield GaugeMetricFamily("warren_data_disk_free_bytes", "Free space on the SQLite disk.", status.disk.free_bytes)
+        count = len(status.expiring_tokens)
+        yield GaugeMetricFamily("warren_tokens_expiring", "API tokens in use that expire soon or just expired.", count)
+
+
+def _build_health_gauge(*, is_healthy: bool) -> Metric:
+    return GaugeMetricFamily("warren_alerting_healthy", "1 if polling, evaluating and delivering all work.", is_healthy)
+
+
+def _build_gauge(name: str, description: str, label: str, values: Mapping[str, float]) -> Metric:
+    family = GaugeMetricFamily(f"warren_{name}", description, labels=[label])
+    for key, value in values.items():
+        family.add_metric([key], value)
+    return family
 
 
 def build_prometheus_registry(now_ms: int, selection: QueueSelection) -> CollectorRegistry:

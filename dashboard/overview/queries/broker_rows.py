@@ -5,14 +5,17 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from django.urls import reverse
+
+from brokers.cluster.probe.last_round import get_latest_probe_results
 from brokers.core.severity import Severity
 from brokers.core.text import formats
+from brokers.core.text.wording import format_milliseconds
 from brokers.polling.state import Condition
 from brokers.problems.problem import Problem
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import Cell, Cells
-from dashboard.overview.queries.probe_cell import build_probe_cell
 from dashboard.problems.queries.open_problems import OpenProblems
 from dashboard.problems.queries.summary import build_quiet_cell, summarize_in_few_words
 
@@ -108,3 +111,20 @@ def count_dead_letters(facts: VisibleBrokerState) -> float:
 
 def _list_active_problems(facts: VisibleBrokerState, problems: OpenProblems) -> list[Problem]:
     return [problem for problem in problems.active if problem.broker.pk == facts.id]
+
+
+def build_probe_cell(facts: VisibleBrokerState) -> Cell:
+    """Format a broker's latest flow probe result for the broker list.
+
+    Show the round-trip time if the probe passed, or the name of the failed step if it didn't.
+    """
+    failed = facts.get_metric_total("probe_failed")
+    if math.isnan(failed) or not facts.has_fresh_data:
+        return Cell(hidden=True)
+    url = reverse("pages:flow_probe", args=[facts.id])
+    if failed:
+        steps = [row.failed for row in get_latest_probe_results(facts.id, facts.at_ms or 0) if row.failed]
+        return Cell(text=f"probe failed at {steps[0]}" if steps else "probe failed", url=url)
+    took_ms = facts.get_metric_total("probe_time") * 1000
+    took = f"{took_ms:.0f} ms" if 1 <= took_ms < 1000 else format_milliseconds(took_ms)
+    return Cell(text=f"probe passed in {took}", url=url)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -11,8 +12,9 @@ from django.urls import reverse
 from numpy.typing import NDArray
 
 from brokers.metrics.series.metrics import Kind
-from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
-from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from brokers.registry.selection import NameSelection
+from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.plots.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.grid import (
     align_to_grid,
     build_time_grid,
@@ -25,15 +27,10 @@ from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.series import ChartTarget, read_many_series
 from dashboard.charts.queries.sums import sum_broker_series
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
+from dashboard.common.links.connections import build_publishers_url
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core.cells import ChartPoints
 from dashboard.core.time_range.window import Window, parse_window
-from dashboard.overview.queries.confirms import (
-    build_confirm_chart_url,
-    define_confirm_chart,
-    list_confirm_metrics,
-    list_confirm_targets,
-)
 from dashboard.overview.queries.page import Overview
 from dashboard.overview.queries.top_queues import CHARTED, DEPTH, LAG, TopQueues
 
@@ -41,6 +38,11 @@ _RANKED = {
     DEPTH: ChartDefinition("depth", "Queue depth", "ready messages", Axis.STOCK, (), floor=10),
     LAG: ChartDefinition("lag", "Consumer lag", "age of the oldest message", Axis.SECONDS, (), floor=5),
 }
+_RATES = ("publish_rate", "confirm_rate", "nack_rate", "return_rate", "drop_rate")
+_NO_NACKS = "RabbitMQ doesn’t count nacks. The estimate requires current rates from the Prometheus plugin."
+_NO_UNCONFIRMED = (
+    "The total is only available for whole brokers with the Prometheus plugin. Publishers lists each client’s count."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,3 +149,49 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
         points = ChartPoints(at_ms[:end], {line: values[:end] for line, values in lines.items()})
         by_chart[chart] = add_latest_line_values(points, targets[chart], window)
     return _OverviewChartData(by_chart, window.step_ms, resolution_ms)
+
+
+def define_confirm_chart(all_facts: Sequence[VisibleBrokerState], broker_id: int | None, vhost: str) -> ChartDefinition:
+    url, has_count = build_publishers_url(broker_id, vhost), "unconfirmed" in list_confirm_metrics(all_facts)
+    traces = (
+        Trace("publish_rate", "Published", "--s-publish"),
+        Trace("confirm_rate", "Confirmed", "--s-confirm", DASHED),
+        Trace("nack_rate", "Nacked (est.)", "--s-nacked", area="plain", why=_NO_NACKS, url=url),
+        Trace("return_rate", "Returned", "--s-returned", area="plain", url=url),
+        Trace("drop_rate", "Dropped", "--s-dropped", area="plain", url=url),
+        Trace("unconfirmed", "Unconfirmed", "--s-unconfirmed", DOTTED, right=has_count, why=_NO_UNCONFIRMED, url=url),
+    )
+    right = Axis.STOCK if has_count else None
+    return ChartDefinition(
+        "confirms", "Publisher confirms", "messages/s", Axis.FLOW, traces, 1, right=right, right_floor=100
+    )
+
+
+def list_confirm_targets(all_facts: Sequence[VisibleBrokerState]) -> list[ChartTarget]:
+    """Return what to sum for the chart. Unreachable brokers are left out, or every sum would be unknown."""
+    metrics = list_confirm_metrics(all_facts)
+    return [
+        ChartTarget(facts.id, facts.kind, (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist()), metrics)
+        for facts in [facts for facts in all_facts if facts.has_fresh_data] or all_facts
+        if facts.sees_all_vhosts or len(facts.vhost_slots)
+    ]
+
+
+def build_confirm_chart_url(all_facts: Sequence[VisibleBrokerState], broker_id: int | None, vhost: str) -> ChartUrl:
+    """Return the chart for the Charts page. It can't hold six sums, so several brokers or vhosts become lists."""
+    metrics = list_confirm_metrics(all_facts)
+    if len(all_facts) == 1 and ((facts := all_facts[0]).sees_all_vhosts or len(facts.vhosts) == 1):
+        name = "" if facts.sees_all_vhosts else facts.vhosts[0].name
+        return ChartUrl(tuple(ChartSeries(metric, facts.kind, facts.id, name) for metric in metrics))
+    kind = Kind.BROKER if "unconfirmed" in metrics else Kind.VHOST
+    ranked = ("confirm_rate", "nack_rate", "unroutable_rate")
+    return ChartUrl(
+        tops=tuple(
+            TopRanking(3, one, "max", kind, broker_id, selection=NameSelection.from_fields(glob.escape(vhost)))
+            for one in ranked
+        )
+    )
+
+
+def list_confirm_metrics(all_facts: Sequence[VisibleBrokerState]) -> tuple[str, ...]:
+    return (*_RATES, "unconfirmed") if all(facts.sees_all_vhosts for facts in all_facts) else _RATES

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from dataclasses import asdict
 from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
@@ -9,10 +11,14 @@ from ninja import Router, Schema
 from pydantic import Field, create_model
 
 from brokers.core import clock
+from brokers.metrics.consumer_states.pace_store import WorkSource
 from brokers.metrics.registry import list_metrics
+from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
+from brokers.rabbitmq.libraries.work_patterns import WorkPattern
 from brokers.registry.slots import KnownObject
-from brokers.status.outcomes import get_queue_outcomes
+from brokers.status.outcomes import Outcomes, get_queue_outcomes
+from brokers.status.text.work import get_queue_work
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.common.api.lists import (
@@ -27,9 +33,7 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.api.raw_path import decode_path_segment
 from dashboard.core.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp
 from dashboard.messages.actions.dead_letter_override import override_dead_letter_queue_detection
-from dashboard.queues.api.outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.queues.api.super_streams import StreamConsumerLag, SuperStreamItem, serialize_super_stream
-from dashboard.queues.api.work import QueueWorkItem, serialize_queue_work
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.queries.stream_readers import list_stopped_readers, load_stream_readers, redact_client_address
 
@@ -37,6 +41,53 @@ router = Router(tags=["queues"])
 _FIGURES = tuple(
     dict.fromkeys((*get_exported_metric_names(QUEUES), *(measure.name for measure in list_metrics(Kind.QUEUE))))
 )
+
+
+class QueueWorkItem(Schema):
+    """How a queue is worked. Unknown values are null."""
+
+    pattern: WorkPattern | None
+    source: WorkSource | None = Field(description="How Warren knows the pattern.")
+    library: str | None = Field(description="The library or convention that implies the pattern.")
+    interval_s: int | None = Field(description="The seconds between batches or polls, or the duration of a job.")
+    last_consumed: Moment | None = Field(description="When a message was last consumed. Up to 2 minutes behind.")
+
+
+def serialize_queue_work(snapshot: LatestSnapshot | None, slot: int) -> QueueWorkItem:
+    work = get_queue_work(snapshot, slot)
+    return QueueWorkItem(
+        pattern=work.pattern,
+        source=work.source,
+        library=work.library,
+        interval_s=None if work.interval_s is None else round(work.interval_s),
+        last_consumed=format_timestamp(work.worked_ms),
+    )
+
+
+class MessageOutcomes(Schema):
+    """Estimated numbers of messages by outcome. The outcomes don't overlap, and unknown values are null."""
+
+    span_s: float | None = Field(description="The period in seconds: 2 minutes, or up to 10 on a quiet queue.")
+    acked: int | None = Field(description="Includes automatic acknowledgments.")
+    requeued: int | None
+    retried: int | None = Field(description="Rejected or republished into `retry_queues`.")
+    rejected: int | None
+    moved: int | None = Field(description="Acked and republished to `error_queues` by the consumer.")
+    expired: int | None
+    over_delivery_limit: int | None
+    over_length_limit: int | None
+    other: int | None = Field(description="Left without a delivery for an unknown reason, such as a purge.")
+    dead_letter_exchange: str | None = Field(description="Null if the queue has none.")
+    dead_letter_queues: list[str] = Field(description="Where rejected, expired and dropped messages go.")
+    loses_dead_letters: bool = Field(description="True if those messages are known to reach no queue.")
+    error_queues: list[str]
+    retry_queues: list[str]
+
+
+def serialize_outcomes(outcomes: Outcomes) -> MessageOutcomes:
+    values = asdict(outcomes)
+    numbers = {name: value for name, value in values.items() if isinstance(value, float)}
+    return MessageOutcomes(**values | {name: None if math.isnan(n) else round(n) for name, n in numbers.items()})
 
 
 class StreamReader(Schema):

@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from urllib.parse import urlencode
 
 import msgspec
 from django.urls import reverse
 from django.utils import timezone
 
+from brokers.alerts.text.words import format_value_or_threshold
 from brokers.metrics.series.metrics import Kind
+from brokers.problems.problem import AlertReport
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
-from dashboard.charts.plots.figures import ChartDefinition, Trace, get_queue_chart_definitions, list_metrics_in_charts
+from dashboard.charts.plots.figures import (
+    WAITING,
+    ChartDefinition,
+    Threshold,
+    Trace,
+    get_queue_chart_definitions,
+    list_metrics_in_charts,
+)
 from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points, read_chart_points_for_live_update
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.charts.queries.usual import build_usual_range_legend
@@ -20,7 +29,7 @@ from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.cells import ChartPoints
 from dashboard.core.time_range.window import parse_window
 from dashboard.queues.queries.page import QueuePage
-from dashboard.queues.queries.threshold_lines import add_threshold_lines, list_firing_alerts
+from dashboard.queues.queries.status import QueueStatus
 
 # Maps the values of the `chart` parameter to chart keys.
 CHART_KEYS = {"depth": "waiting", "lag": "lag", "rates": "flow", "failures": "failures"}
@@ -92,3 +101,28 @@ def read_live_queue_chart_points(queue: VisibleQueue, params: Mapping[str, str],
     """Return the data points for live updates of a queue's charts."""
     figures = select_queue_charts(queue, params)
     return read_chart_points_for_live_update(build_queue_chart_target(queue, figures), figures, params, now_ms)
+
+
+def list_firing_alerts(queue: VisibleQueue, status: QueueStatus) -> list[AlertReport]:
+    """Return the alerts that compare the queue's own value with a fixed number."""
+    problems = [problem for line in status.lines if line.row for problem in line.row.problems]
+    return [
+        alert
+        for problem in problems
+        if (problem.fault.kind, problem.fault.name) == ("queue", queue.name)
+        for alert in problem.alerts
+        if not (alert.is_pending or alert.missing or alert.rule.usual or alert.rule.sum)
+    ]
+
+
+def add_threshold_lines(figure: ChartDefinition, alerts: Sequence[AlertReport]) -> ChartDefinition:
+    # A stacked line's height is the total, not its own value.
+    metrics = ("ready", "total") if figure.key == WAITING.key else figure.metrics
+    lines = {
+        limit: Threshold(limit, f"Alert rule {side} {format_value_or_threshold(alert.rule, limit)}", alert.severity)
+        for alert in alerts
+        if alert.rule.measure in metrics
+        for side, limit in (("above", alert.rule.above), ("below", alert.rule.below))
+        if limit is not None
+    }
+    return msgspec.structs.replace(figure, thresholds=tuple(lines.values()))

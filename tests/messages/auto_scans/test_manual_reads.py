@@ -12,7 +12,7 @@ from brokers.jobs.services import cancel_job
 from brokers.messages.peek import peeking
 from brokers.messages.reading.read_decision import PeekRefusedError
 from brokers.messages.scans.job import start_scan
-from brokers.messages.scans.queue_read import read_queue
+from brokers.messages.scans.sources import read_queue
 from tests.messages.auto_scans.site import Site
 from tests.support.messages.dead_letters import replay
 
