@@ -1,0 +1,38 @@
+"""Models for alert rules, alerts, silences, channels and notifications."""
+
+# The import order registers the models, which sets the order of cascading deletes.
+# isort: off
+from brokers.alerts.models.rules import (
+    NAME_LENGTH,
+    DEFAULT_ESCALATE_AFTER_MS,
+    RESERVED_LABELS,
+    SelectsNames,
+    OnMissing,
+    Rule,
+)
+from brokers.alerts.models.alerts import AlertPhase, OPEN, Alert, Change, Watch
+from brokers.alerts.models.silences import match_silences_to_renew, Silence
+from brokers.alerts.models.notifications import Channel, Notification, Hold, Recipient, Attempt, PublicUrl
+# isort: on
+
+__all__ = [
+    "DEFAULT_ESCALATE_AFTER_MS",
+    "NAME_LENGTH",
+    "OPEN",
+    "RESERVED_LABELS",
+    "Alert",
+    "AlertPhase",
+    "Attempt",
+    "Change",
+    "Channel",
+    "Hold",
+    "Notification",
+    "OnMissing",
+    "PublicUrl",
+    "Recipient",
+    "Rule",
+    "SelectsNames",
+    "Silence",
+    "Watch",
+    "match_silences_to_renew",
+]

@@ -1,0 +1,115 @@
+"""Alerts, their state changes, and the evaluation state of each broker. Times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from django.db import models
+from django.db.models import Q
+
+from brokers.alerts.models.rules import (
+    NAME_LENGTH,
+    Rule,
+)
+from brokers.core.severity import ALERT_SEVERITIES
+from brokers.registry.models import Broker
+
+
+class AlertPhase(models.TextChoices):
+    """The state of an alert."""
+
+    PENDING = "pending", "Pending"  # the condition holds, but not yet for long enough
+    FIRING = "firing", "Firing"
+    RECOVERING = "recovering", "Recovering"  # the condition has cleared, but not yet for long enough
+    ENDED = "ended", "Ended"
+
+
+OPEN = (AlertPhase.PENDING, AlertPhase.FIRING, AlertPhase.RECOVERING)
+
+
+class Alert(models.Model):
+    """A period in which one object, such as a queue, met an alert rule's condition.
+
+    An alert starts as pending, and only fires if the condition lasts long enough.
+    """
+
+    rule = models.ForeignKey(Rule, on_delete=models.CASCADE, related_name="alerts")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="alerts")
+    kind = models.CharField(max_length=10)
+    slot = models.PositiveIntegerField()
+    vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
+    object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
+    severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES)
+    state = models.CharField(max_length=10, choices=AlertPhase.choices)
+    began_ms = models.BigIntegerField()
+    fired_ms = models.BigIntegerField(null=True)
+    # When the condition cleared for good. This is set after the recovery period.
+    ended_ms = models.BigIntegerField(null=True)
+    # The value at the last state change, and the worst value so far.
+    value = models.FloatField(null=True)
+    peak = models.FloatField(null=True)
+    # `gone` or `no_data` if that is why the condition last held, instead of a value. See `OnMissing`.
+    missing = models.CharField(max_length=10, blank=True, default="", db_default="")
+    # Why the alert ended, if not by recovering: `gone`, `no_data`, `rule`, `changed` or `broker`.
+    ended_by = models.CharField(max_length=10, blank=True, default="")
+    # What happened to the object, if the alert ended because of a deletion or a purge.
+    ending = models.TextField(blank=True, default="", db_default="")
+    acknowledged_ms = models.BigIntegerField(null=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
+    comment = models.TextField(blank=True, default="")
+    # These six are unused, but Warren 1.2 selects them during a rolling upgrade.
+    told_ms = models.BigIntegerField(null=True)
+    end_told_ms = models.BigIntegerField(null=True)
+    escalate_at_ms = models.BigIntegerField(null=True)
+    escalated_ms = models.BigIntegerField(null=True)
+    tell_again = models.BooleanField(default=False, db_default=False)
+    team_id = models.BigIntegerField(default=0, db_default=0)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            # Prevents two workers from opening the same alert.
+            models.UniqueConstraint(
+                fields=["rule", "broker", "slot"],
+                condition=Q(state__in=["pending", "firing", "recovering"]),
+                name="one_open_alert",
+            ),
+        ]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "state"], name="alert_by_broker"),
+            models.Index(fields=["fired_ms"], name="alert_by_time"),
+            models.Index(fields=["broker", "object", "fired_ms"], name="alert_by_object_time"),
+            models.Index(fields=["broker", "fired_ms"], name="alert_by_broker_time"),
+            models.Index(fields=["state", "ended_ms"], name="alert_by_state"),
+        ]
+
+
+class Change(models.Model):
+    """A state transition of an alert."""
+
+    alert = models.ForeignKey(Alert, on_delete=models.CASCADE, related_name="changes")
+    at_ms = models.BigIntegerField(db_index=True)
+    before = models.CharField(max_length=10, blank=True, default="")
+    after = models.CharField(max_length=10)
+    value = models.FloatField(null=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["alert", "at_ms", "after"], name="each_change_once"),
+        ]
+
+
+class Watch(models.Model):
+    """The progress and state of rule evaluation for one broker."""
+
+    broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="watch")
+    # For optimistic locking. An evaluation saves its results only if the version is unchanged, so nothing is saved
+    # twice.
+    version = models.PositiveBigIntegerField(default=0)
+    # The last poll that was evaluated.
+    at_ms = models.BigIntegerField(default=0)
+    memory = models.BinaryField(default=bytes)
+    # The duration and object count of the last evaluation, for display.
+    took_ms = models.FloatField(default=0)
+    objects_seen = models.PositiveIntegerField(default=0)
+    # Maps each rule ID to the last time the rule had data on this broker.
+    known_ms = models.JSONField(default=dict)
