@@ -41,8 +41,8 @@ def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
 def list_importable_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
     """Like `list_checkouts`, for benchmarks that use `call_in_checkout` and so depend on Warren's module paths."""
     checkouts = list_checkouts(against, folder)
-    if not all((root / "brokers" / "core").is_dir() for root in checkouts.values()):
-        sys.exit("This benchmark imports Warren's modules, so --against requires Warren 1.2 or later.")
+    if not all((root / "brokers" / "detection").is_dir() for root in checkouts.values()):
+        sys.exit("This benchmark imports Warren's modules, so --against requires Warren 1.3 or later.")
     return checkouts
 
 
