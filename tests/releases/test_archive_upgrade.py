@@ -1,4 +1,4 @@
-"""One archive goes from the real 1.1 to today's code and back. The oracle is what a consumer receives."""
+"""One archive goes from a real release to today's code and back. The oracle is what a consumer receives."""
 
 from __future__ import annotations
 
@@ -26,16 +26,15 @@ from tests.support.warren.dashboard_server import start_dashboard
 
 # The test starts Warren three times, and runs about 15 commands.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
-RELEASE = "a53e2333"
 
 
 @pytest.fixture
-def old(any_broker, database_url, tmp_path) -> Iterator[Program]:
+def old(release, any_broker, database_url, tmp_path) -> Iterator[Program]:
     try:
-        source = extract_source(RELEASE)
+        source = extract_source(release)
     except UnavailableError as error:
-        skip_unavailable(f"the source of 1.1, which needs the Git history. {error}")
-    create_empty_installation(RELEASE, source, tmp_path / "data", database_url)
+        skip_unavailable(f"the source of {release}, which needs the Git history. {error}")
+    create_empty_installation(release, source, tmp_path / "data", database_url)
     with create_vhost(any_broker) as vhost:
         environment = {"WARREN_DATABASE_URL": database_url, "WARREN_SECRET_KEYS": make_key()}
         server = start_dashboard(tmp_path / "data", environment=environment, root=source, wait=False)
@@ -46,6 +45,27 @@ def old(any_broker, database_url, tmp_path) -> Iterator[Program]:
             server.stop()
 
 
+@pytest.mark.parametrize("release", ["75d8a28b"])
+def test_rollback_to_1_2_keeps_newer_messages_and_allows_another_upgrade(old: Program, tmp_path: Path) -> None:
+    today = replace(old, server=replace(old.server, root=ROOT))
+    backup = str(tmp_path / "before-the-upgrade")
+    old.dead_letter(6)
+    manage(old, "backup", backup)
+    old.server.stop()
+    with start(today):
+        archive(today, 3)
+
+    assert "Kept 3 archived messages" in manage(old, "restore", backup, "--replace")
+    with start(old):
+        run_replay(old, inbox=True)
+        assert receive(old) == [0, 1, 2]
+        archive(old, 3)
+    with start(today):
+        run_replay(today, inbox=True)
+        assert receive(today) == [3, 4, 5]
+
+
+@pytest.mark.parametrize("release", ["a53e2333"])
 def test_every_message_is_delivered_once_across_upgrade_and_rollback(old: Program, tmp_path: Path) -> None:
     today = replace(old, server=replace(old.server, root=ROOT))
     backup = str(tmp_path / "before-the-upgrade")
