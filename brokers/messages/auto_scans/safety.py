@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from brokers.messages.auto_scans import budget
-from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.models import CopyProblem, PolicyCopy
 from brokers.messages.peek.descriptions import describe_peek

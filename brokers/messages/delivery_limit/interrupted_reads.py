@@ -11,7 +11,7 @@ import msgspec
 
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
-from brokers.messages.delivery_limit.protective_policies import save_policy, verify_policy
+from brokers.messages.delivery_limit.policy_verification import save_policy, verify_policy
 from brokers.messages.models import ArchivedMessage, PolicyCopy, QueueHold
 from brokers.messages.queues.counts import fetch_queue_counts
 from brokers.messages.queues.facts import fetch_queue_record, get_api_as_management_user

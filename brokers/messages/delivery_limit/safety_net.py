@@ -20,7 +20,7 @@ import msgspec
 
 from brokers.core import clock
 from brokers.messages.delivery_limit.interrupted_reads import is_unreadable_message_error
-from brokers.messages.delivery_limit.protective_policies import (
+from brokers.messages.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
     replace_policy,

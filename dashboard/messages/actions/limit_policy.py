@@ -5,8 +5,8 @@ from __future__ import annotations
 from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.models import AutoScanQueue, CollectedQueue
-from brokers.messages.delivery_limit.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
-from brokers.messages.delivery_limit.protective_policies import (
+from brokers.messages.delivery_limit.permanent_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.messages.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
     save_policy,

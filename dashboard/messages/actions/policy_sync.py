@@ -18,8 +18,8 @@ from brokers.core.database_id import read_database_id
 from brokers.jobs.periodic.parts import record_failure, record_skip
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.auto_scans.models import AutoScanQueue
-from brokers.messages.delivery_limit.limit_policy import describe_outdated_copy
-from brokers.messages.delivery_limit.protective_policies import (
+from brokers.messages.delivery_limit.permanent_policy import describe_outdated_copy
+from brokers.messages.delivery_limit.policy_verification import (
     PolicyIgnoredError,
     delete_policy,
     replace_policy,

@@ -8,7 +8,7 @@ from django.http import HttpRequest
 from ninja import Router, Schema
 from pydantic import Field
 
-from brokers.messages.delivery_limit.limit_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.delivery_limit.permanent_policy import LimitPolicyPlan, LimitPolicyState
 from brokers.messages.reading.queue_lock import find_leftover_temporary_policy
 from brokers.messages.scans.reach import plan_scan
 from brokers.messages.scans.store import MAX_MESSAGES

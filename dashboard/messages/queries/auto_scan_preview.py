@@ -22,7 +22,7 @@ from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, Fol
 from brokers.messages.auto_scans.read import predict_memory_obstacle
 from brokers.messages.auto_scans.safety import Obstacle
 from brokers.messages.auto_scans.status import PAUSED
-from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.queues import facts
 from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind

@@ -14,7 +14,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.auto_scans.status import get_auto_scan_status
-from brokers.messages.delivery_limit.limit_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.delivery_limit.permanent_policy import LimitPolicyPlan, LimitPolicyState
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access

@@ -18,7 +18,7 @@ from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.auto_scans.collecting import checks, job
 from brokers.messages.auto_scans.collecting.schedule import start_collecting
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.delivery_limit.limit_policy import build_limit_policy_name
+from brokers.messages.delivery_limit.permanent_policy import build_limit_policy_name
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSettings, LedgerBatch, Place, QueueHold
 from brokers.messages.peek import peeking
 from brokers.messages.queues import facts

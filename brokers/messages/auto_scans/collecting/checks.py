@@ -14,7 +14,7 @@ from brokers.messages.auto_scans.safety import (
     ReasonCode,
     find_obstacle_in_policy_copy,
 )
-from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.errors import ArchiveFullError
 from brokers.messages.models import ArchiveKey

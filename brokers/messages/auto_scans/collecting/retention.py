@@ -9,7 +9,7 @@ from django.db.models import F, Q, QuerySet
 from brokers.messages.archive.expiry import extend_ttl, get_waiting_messages
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.delivery_limit.limit_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.queues.facts import QueueInfo, fetch_reported_queue_info
 from brokers.metrics.series.metrics import Kind
