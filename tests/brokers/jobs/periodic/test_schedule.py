@@ -11,7 +11,7 @@ from dashboard.schedule import TASKS
 
 RELEASED_NAMES = """
 brokers.access.tasks.tidy
-brokers.notifications.delivery.deliver
+brokers.alerts.delivery.deliver
 brokers.alerts.tasks.look_at_silent
 brokers.alerts.tasks.tidy
 brokers.auto_scans.tasks.start_due_scans
