@@ -69,7 +69,8 @@ def test_healthy_report_has_one_line_per_component(any_broker: TestBroker) -> No
         "Warren's objects on shop",
     ]
     # Other tests leave objects on the shared broker, and each object has a line.
-    assert list(dict.fromkeys(line.partition(":")[0] for line in lines)) == [f"ok     {part}" for part in parts]
+    marked = [f"{'note' if part in {'Channels', 'Heartbeat'} else 'ok':7}{part}" for part in parts]
+    assert list(dict.fromkeys(line.partition(":")[0] for line in lines)) == marked
     assert verdict == "All checks passed."
     assert not Job.objects.exists()
 

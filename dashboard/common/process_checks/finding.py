@@ -17,6 +17,8 @@ class Finding:
     remedy: str = ""
     # A warning doesn't change the exit status of `doctor`.
     is_warning: bool = False
+    # Nothing is wrong, but the result isn't OK either, such as a missing backup.
+    is_notice: bool = False
 
     def __str__(self) -> str:
         return f"{self.detail} {self.remedy}".strip()

@@ -38,4 +38,5 @@ def check_system_status() -> Iterator[Finding]:
                 escape_for_terminal(f"{line.text} {line.error}".strip()),
                 "See Settings › Brokers." if line.is_failing else "",
                 is_warning=True,
+                is_notice=line.state == "notice",
             )

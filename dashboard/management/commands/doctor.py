@@ -22,6 +22,8 @@ class Command(WarrenCommand):
             elif finding.remedy:
                 wrong += 1
                 mark = self.style.ERROR("wrong")
+            elif finding.is_notice:
+                mark = "note "
             self.stdout.write(f"{mark}  {finding.subject}: {finding.detail}")
             if finding.remedy:
                 self.stdout.write(f"       → {finding.remedy}")
