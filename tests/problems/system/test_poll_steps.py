@@ -31,8 +31,8 @@ def poll(broker_id):
     ("function", "title"),
     [
         ("metrics.lag.time_lag_tracker.compute_lag_columns", "Critical: Consumer lag calculation"),
-        ("metrics.lag.consumer_state_tracker.compute_consumer_states", "Critical: Consumer state calculation"),
-        ("metrics.lag.derived_columns.compute_failure_columns", "Critical: Failure state calculation"),
+        ("metrics.consumer_states.tracker.compute_consumer_states", "Critical: Consumer state calculation"),
+        ("metrics.derived_columns.compute_failure_columns", "Critical: Failure state calculation"),
         ("polling.poll.build_poll_snapshot", f"Critical: {schedule.POLL.label}"),
         ("access.change_detection.detect_access_changes", "Warning: Access change detection"),
         ("teams.work_overrides.apply_work_overrides", "Warning: Work pattern update"),
