@@ -57,6 +57,7 @@ nav:
       - guides/manage/changes.md
       - guides/manage/definitions.md
       - guides/manage/restart.md
+      - guides/manage/quorum.md
       - guides/manage/upgrade-readiness.md
       - guides/manage/topology.md
       - guides/manage/usage.md
