@@ -185,7 +185,7 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
     if reason := _find_missing_evidence(watch, job.counts.get("sent", 0)):
         return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown", f"{reason} Check the application.")
     watched = formats.format_duration(max(1000, watch.verified_ms - watch.sent_ms) / 1000)
-    detail = "The consumers have worked through the messages, and none has reached a dead-letter queue."
+    detail = "The messages were acked, and none has reached a dead-letter queue."
     return ReplayResult(Outcome.SUCCEEDED, f"{sent}, none failed again in {watched}", detail)
 
 
