@@ -5,6 +5,7 @@ import re
 import pytest
 
 from dashboard.core.config.data_folder import BASE_DIR
+from dashboard.install.reference.pages import PAGES
 
 GUIDES = BASE_DIR / "docs/guides"
 
@@ -16,9 +17,9 @@ def test_main_guide_is_short_and_has_a_picture(job):
     assert "](../images/" in text
 
 
-def test_all_guides_fit_the_word_budget():
-    pages = [*GUIDES.rglob("*.md"), BASE_DIR / "docs/index.md", BASE_DIR / "docker/README.md"]
-    assert sum(len(page.read_text().split()) for page in pages) <= 36_000
+def test_handwritten_manual_fits_the_word_budget():
+    pages = set(BASE_DIR.glob("docs/**/*.md")) - {BASE_DIR / generated for generated in PAGES}
+    assert sum(len(page.read_text().split()) for page in pages) <= 67_000
 
 
 def test_source_paths_in_the_manual_exist():
