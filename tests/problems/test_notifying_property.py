@@ -77,6 +77,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
 )
 @example([({"a": "down", "pay.a": "stopped"}, 0)], {"Long queue": (["ship"], "critical")}, {"rabbit@a"}, "")
 @example([({"pay.a": "losing"}, 180), ({"pay.a": "slow"}, 0)], {}, set(), "")
+@example([({"b": "down"}, 180), ({"pay.b": "slow"}, 0)], {}, set(), "")
 @given(
     phases=st.lists(st.tuples(FAULTS, st.sampled_from([0, 60, 180])), min_size=1, max_size=3),
     rules=st.dictionaries(
@@ -139,8 +140,8 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                 # A delivery that failed counts for its own problem, but never as the cause of another.
                 told |= undelivered[channel] & {problem.fault.key}
                 assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
-        # Whatever a channel still takes for critical is open, or a critical problem has replaced it.
-        critical = {one.fault.name for one in cluster.problems.all if one.severity == "critical"}
+        # Whatever a channel still takes for critical is open, or another symptom of its object has replaced it.
+        unhealthy = {one.fault.name for one in cluster.problems.all}
         unresolved = {key for own in known.values() for key, _, severity, _ in own if severity == "critical"}
-        assert {names[key] for key in unresolved - {one.fault.key for one in cluster.problems.all}} <= critical
+        assert {names[key] for key in unresolved - {one.fault.key for one in cluster.problems.all}} <= unhealthy
         transaction.set_rollback(True)

@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
-from brokers.metrics.derive import compute_drain_time, compute_latest_slope, compute_ratio, compute_rolling_slope
+from brokers.metrics.derive import (
+    LATE_SLOPE_MS,
+    compute_drain_time,
+    compute_latest_slope,
+    compute_ratio,
+    compute_rolling_slope,
+)
 from tests.support.cases import all_cases
 
 POLLS = np.arange(0, 125_000, 5_000)
@@ -44,9 +50,10 @@ def test_constant_depth_after_burst_has_zero_slope() -> None:
     assert compute_latest_slope(at, np.full((1, 13), 0.1), 60_000) == 0
 
 
+@example([0.0, float("nan"), 6.0], 30_001)
 @given(
-    st.lists(st.one_of(st.floats(0, 1e9), st.just(float("nan"))), min_size=2, max_size=40),
-    st.integers(1_000, 60_000),
+    values=st.lists(st.one_of(st.floats(0, 1e9), st.just(float("nan"))), min_size=2, max_size=40),
+    step_ms=st.integers(1_000, 60_000),
 )
 def test_slope_matches_polyfit(values: list[float], step_ms: int) -> None:
     times = np.arange(len(values)) * step_ms
@@ -54,7 +61,9 @@ def test_slope_matches_polyfit(values: list[float], step_ms: int) -> None:
     inside = times >= times[-1] - 60_000
     known = inside & ~np.isnan(values)
     if np.isnan(values[-1]) or known.sum() < 2 or times[-1] - times[known][0] < 30_000:
-        assert np.isnan(found)
+        earlier = np.flatnonzero(~inside & ~np.isnan(values) & (times >= times[-1] - LATE_SLOPE_MS))[-1:]
+        late = [(values[-1] - values[last]) / (times[-1] - times[last]) * 1000 for last in earlier]
+        assert [found] == pytest.approx(late or [np.nan], abs=1e-9 * max([1.0, *values]), nan_ok=True)
         return
     line = np.polyfit(times[known] / 1000.0, np.array(values)[known], 1)[0]
     assert found == pytest.approx(line, abs=1e-9 * max(1.0, np.nanmax(values)), rel=1e-6)
