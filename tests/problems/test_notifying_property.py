@@ -140,8 +140,12 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                 # A delivery that failed counts for its own problem, but never as the cause of another.
                 told |= undelivered[channel] & {problem.fault.key}
                 assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
-        # Whatever a channel still takes for critical is open, or another symptom of its object has replaced it.
-        unhealthy = {one.fault.name for one in cluster.problems.all}
+        # Whatever a channel still takes for critical is open, or replaced by a critical problem or a queue's symptom.
+        unhealthy = {
+            one.fault.name
+            for one in cluster.problems.all
+            if one.severity == "critical" or (one.finding and one.fault.is_queue_condition)
+        }
         unresolved = {key for own in known.values() for key, _, severity, _ in own if severity == "critical"}
         assert {names[key] for key in unresolved - {one.fault.key for one in cluster.problems.all}} <= unhealthy
         transaction.set_rollback(True)

@@ -122,7 +122,7 @@ class ArchivedMessage(models.Model):
     expires_ms = models.BigIntegerField(null=True)
     # Identifies the message. See `brokers.messages.identity`.
     digest = models.BinaryField()
-    # Set for a message from a safety queue, whose digest changed on the way. See `archive_storage`.
+    # Set for a message from a safety queue, whose digest changed on the way. See `archive.storage`.
     rescue_digest = models.BinaryField(null=True)
     # The values at the time of archiving.
     redelivered = models.BooleanField(default=False)
@@ -139,7 +139,7 @@ class ArchivedMessage(models.Model):
     left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
     note = models.TextField(blank=True, default="")
-    # Why the message may already be at its target. Read it with `archive_notes.read_doubt`.
+    # Why the message may already be at its target. Read it with `archive.notes.read_doubt`.
     doubt = models.CharField(max_length=20, null=True)  # noqa: DJ001 - null in the rows that releases up to 1.1 write
 
     objects = PlaceQuerySet.as_manager()

@@ -1,11 +1,11 @@
 """Makes users confirm actions that can destroy messages, after a preview of what would be lost.
 
 Before it changes anything, an action must check the user's permission, count what it would destroy, and call
-`authorize`. If the user hasn't confirmed yet, `authorize` raises ConfirmationRequiredError. Otherwise, it returns an
+`require_confirmation`. That raises ConfirmationRequiredError until the user has confirmed, and then returns an
 Allowance, which holds the counts that the user agreed to:
 
     preview = Preview(kind, (broker,), request={}, title="Remove shop", losses=count(broker))
-    allowance = authorize(actor, preview, consent)
+    allowance = require_confirmation(actor, preview, consent)
     with act(actor, "broker.remove", ..., intent=allowance.to_audit_intent()):
         allowance.check(count(broker))  # if time has passed, such as in a job
         ...
