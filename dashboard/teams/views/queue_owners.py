@@ -91,9 +91,10 @@ def _assign_selected_queues_to_teams(request: HttpRequest, directory: VisibleTea
     elif skipped := len(selected) - assigned:
         queues_text = f"{skipped} {pluralize('queue', skipped)}"
         reason = "" if request.POST.get("team") else "had no suggested owner, "
+        advice = " Choose a team for a queue without a suggestion." if reason else ""
         messages.warning(
             request,
-            f"Skipped {queues_text} that {reason}already had an owner or no longer existed.",
+            f"Skipped {queues_text} that {reason}already had an owner or no longer existed.{advice}",
         )
 
 

@@ -132,8 +132,8 @@ class RiskCheck:
         undo = f"Undo keeps the originals for {KEPT_DAYS} days."
         return (
             f"User {', '.join(users)} may write to the original exchange, but not to {exchange}. RabbitMQ refuses a "
-            f"retry that is published there. First add `|^{re.escape(exchange)}$` to the user’s write permission. "
-            f"{undo if self._spec.keeps_undo else 'Undo will not keep the originals.'}"
+            f"retry that is published there. To allow that, add `|^{re.escape(exchange)}$` to the user’s write "
+            f"permission. {undo if self._spec.keeps_undo else 'Undo will not keep the originals.'}"
         )
 
     def _find_federation_policy(self, exchange: str) -> str:
