@@ -95,12 +95,7 @@ def summarize_publishers(
         return Publishers(why=why)
     listed, named = list(channels), partial(_build_publisher, clients=clients or {})
     waiting = [channel for channel in listed if channel.confirm and channel.messages_unconfirmed]
-    # Transactional channels are excluded because a commit also confirms a publish.
-    bare = [
-        channel
-        for channel in listed
-        if channel.confirm is False and not channel.transactional and channel.stats.publish
-    ]
+    bare = list(filter(_publishes_without_confirms, listed))
     behind = [named(one) for one in listed if one.confirm and (one.stats.publish or 0) > (one.stats.confirm or 0)]
     return Publishers(
         at_ms=at_ms,
@@ -142,6 +137,13 @@ def _build_publisher(channel: ChannelInfo, clients: Mapping[str, str]) -> Publis
 def _get_publish_rate(channel: ChannelInfo) -> float | None:
     details = channel.stats.publish_details
     return details.rate if isinstance(details, Rate) else None
+
+
+def _publishes_without_confirms(channel: ChannelInfo) -> bool:
+    # A new channel's counters are current, but its `confirm` flag is false until it next emits statistics.
+    uses_confirms = channel.confirm is not False or channel.stats.confirm
+    # A commit also confirms a publish.
+    return bool(channel.stats.publish) and not uses_confirms and not channel.transactional
 
 
 def _get_activity_sort_key(channel: ChannelInfo) -> tuple[float, int]:

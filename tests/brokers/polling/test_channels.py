@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import math
 import time
+from contextlib import closing
 
+import msgspec
 import pytest
+import requests
 from pika import spec
 
 from brokers.metrics.series.metrics import Kind
@@ -88,6 +91,25 @@ def test_publishers_can_be_encoded_and_decoded() -> None:
     assert channels.decode_publishers(channels.encode_publishers(found)) == found
     assert channels.decode_publishers(b"") == channels.decode_publishers(b"broken") == Publishers()
     assert summarize_publishers(None, 5, "Too many.") == Publishers(why="Too many.")
+
+
+@pytest.mark.slow
+def test_new_channel_with_confirms_is_not_listed_without_them(broker: TestBroker, vhost: str) -> None:
+    url = f"{broker.management}/api/vhosts/{vhost}/channels"
+    with closing(RawAmqpClient(broker.amqp, vhost)) as wire:
+        end, number, seen = time.monotonic() + scale_timeout(60), 0, 0
+        # The broker copies its statistics every five seconds, so some channels are always newer than that.
+        while time.monotonic() < end and seen < 20:
+            number += 1
+            wire.open(number, confirms=True)
+            wire.publish(number, "amq.fanout", "")
+            wire.wait(number, spec.Basic.Ack)
+            response = requests.get(url, auth=(broker.username, broker.password), timeout=30)
+            listed = msgspec.json.decode(response.content, type=list[ChannelInfo])
+            assert summarize_publishers(listed, 1000).without_confirms == ()
+            seen = sum(bool(one.stats.publish) for one in listed)
+            time.sleep(0.5)
+    assert seen >= 20
 
 
 @pytest.mark.slow
