@@ -258,21 +258,18 @@ _RELEASE = (
     ),
 )
 
-_SCORECARD = "apps/scorecard/test_live.py"
+
+def _live_scorecard(name: str, description: str, selection: str, version: str = NEWEST) -> Stage:
+    path = "apps/scorecard/test_live.py"
+    return _slow_tests(f"scorecard-{name}", description, path, _PRINT, "-k", selection, versions=(version,))
+
+
 # These compare Warren with real time, which other stages would distort.
 _ON_QUIET_MACHINE = (
-    *(
-        _slow_tests(f"scorecard-{one}", "The live scorecard", _SCORECARD, "-k", "default", versions=(one,))
-        for one in (OLDEST, NEWEST)
-    ),
-    _slow_tests(
-        "scorecard-production",
-        "The live scorecard on other setups",
-        _SCORECARD,
-        "-k",
-        "not default",
-        versions=(NEWEST,),
-    ),
+    *(_live_scorecard(one, "The live scorecard", "default", one) for one in (OLDEST, NEWEST)),
+    _live_scorecard("production", "The live scorecard on the production profile", "not default and not balancer"),
+    _live_scorecard("cluster", "The live scorecard behind a load balancer", "balancer and not without"),
+    _live_scorecard("cluster-api", "The same without Prometheus", "balancer and without"),
     _slow_tests("overload", "The demo on a busy machine", "soak/test_busy_machine.py", versions=(OLDEST,)),
 )
 _SOAK = (

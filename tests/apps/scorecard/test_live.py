@@ -20,9 +20,12 @@ def test_default_settings(version):
     run_scorecard("healthy", "incidents", "cluster", "--version", version)
 
 
-@pytest.mark.parametrize("options", [(), ("--no-prometheus",)])
-def test_cluster_behind_a_balancer(options):
-    run_scorecard("routine", "failover", "replacement", *options)
+def test_cluster_behind_a_balancer():
+    run_scorecard("routine", "failover", "replacement")
+
+
+def test_cluster_behind_a_balancer_without_prometheus():
+    run_scorecard("routine", "failover", "replacement", "--no-prometheus")
 
 
 def test_production_profile():
