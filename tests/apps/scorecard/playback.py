@@ -6,7 +6,6 @@ import ipaddress
 import json
 import logging
 import math
-import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -47,9 +46,19 @@ from tests.support.clock import Clock, install_clock
 
 # Not a multiple of any task's interval.
 _POLLS_PER_PAGE_CHECK = 7
-# The tasks that lead from a poll to a notification, in that order, by a part of their function's path.
-_STEPS = (r"alerts\.tasks", "problem|detection|incidents", r"brokers\.notifications", r"alerts\.delivery")
-_TASKS = [task for step in _STEPS for task in TASKS if re.search(step, task.run) and task.interval_s]
+# The tasks that lead from a poll to a notification.
+_STEPS = (
+    "brokers.alerts.tasks.evaluate_outage_rules",
+    "brokers.tasks.track",
+    "brokers.notifications.tasks.create_and_deliver_notifications",
+    "dashboard.problems.system.self_check.check_system",
+    "dashboard.problems.system.heartbeat.beat",
+    "brokers.tasks.check",
+    "brokers.tasks.check_urgent",
+    "brokers.notifications.delivery.deliver",
+)
+_TASKS_BY_FUNCTION = {task.run: task for task in TASKS}
+_TASKS = [_TASKS_BY_FUNCTION[step] for step in _STEPS]
 
 
 class _SteppedClock(Clock):
