@@ -121,6 +121,8 @@ def check_edits_reach(tenant: Page, page: Page) -> None:
         page.keyboard.press("ArrowLeft")
     expect(tenant.locator(TITLES)).to_have_text(["Pattern", "Depth", "Both"])
     expect(handle).to_be_focused()
+    # The tenant can see a move before this page has rearranged and scrolled its panels.
+    expect(page.locator("#panel-status")).to_have_text("Moved to position 1 of 4.")
     handle.drag_to(page.get_by_role("heading", name="Depth"))
     expect(tenant.locator(TITLES)).to_have_text(["Depth", "Pattern", "Both"])
 
