@@ -42,6 +42,7 @@ class QueueRoles:
     expires_s: NDArray[np.float64]
     # Workers hold the messages unacked until they are due.
     worker_delays: Flags
+    classic: Flags
 
 
 class _Definition(msgspec.Struct, frozen=True):
@@ -57,7 +58,7 @@ class _Definition(msgspec.Struct, frozen=True):
     effective_policy: dict[str, Any] = {}
 
 
-_MESSAGES, _WAITS, _STREAM, _COUNTED, _OTHER, _DEFINED, _WORKER_DELAYS = 1, 2, 4, 8, 16, 32, 64
+_MESSAGES, _WAITS, _STREAM, _COUNTED, _OTHER, _DEFINED, _WORKER_DELAYS, _CLASSIC = 1, 2, 4, 8, 16, 32, 64, 128
 _decoder = msgspec.json.Decoder(_Definition)
 
 
@@ -88,7 +89,8 @@ class RoleCache:
             (codes & code) > 0 for code in (_MESSAGES, _WAITS, _STREAM, _COUNTED, _OTHER, _DEFINED)
         )
         worker_delays = (codes & _WORKER_DELAYS) > 0
-        return QueueRoles(messages, waits, streams, counted, other, defined, vhosts, expires_s, worker_delays)
+        classic = (codes & _CLASSIC) > 0
+        return QueueRoles(messages, waits, streams, counted, other, defined, vhosts, expires_s, worker_delays, classic)
 
     def _reload_definitions(self, directory: ObjectIndex) -> None:
         queues = directory.by_slot.get(Kind.QUEUE, {})
@@ -124,6 +126,7 @@ def _decode_flags_and_ttl(detail: bytes) -> tuple[int, float]:
         | (_WORKER_DELAYS if definition.delays_in_worker else 0)
         | (_WAITS if definition.waits else 0)
         | (_STREAM if definition.type == "stream" else 0)
+        | (_CLASSIC if definition.type == "classic" else 0)
     )
     ttl_ms = get_effective_value("message-ttl", definition.arguments, definition.effective_policy, definition.type)
     return flags, ttl_ms / 1000 if isinstance(ttl_ms, int) and definition.type != "stream" else math.inf

@@ -304,7 +304,10 @@ def _learn_from_progress(
 
 def _name_patterns(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges, progress: Flags) -> None:
     # A quorum queue counts a basic.get as a consumer until the ack, so only an idle or prefetching one is a subscriber.
-    subscribed = now.attended & now.consumers_told & (now.unacked != now.consumers) & (m["unacked"] != m["consumers"])
+    is_real = (now.unacked != now.consumers) & (m["unacked"] != m["consumers"])
+    if now.tick.classic is not None:
+        is_real |= now.tick.classic
+    subscribed = now.attended & now.consumers_told & is_real
     alone = (now.consumers == 0) & now.consumers_told
     is_holding = (now.unacked > 0) & (m["consumers"] == 0) & ~_has_subscribers(p)
     fetching = alone & ((progress & (m["fetches"] > 0)) | is_holding)

@@ -100,6 +100,7 @@ class QueuePoll:
     expires: Flags | None = None
     # Workers hold the messages unacked until they are due.
     worker_delays: Flags | None = None
+    classic: Flags | None = None
     hints: WorkHints | None = None
 
     def has_incomplete_counters(self, what: MissedTraffic) -> Flags:

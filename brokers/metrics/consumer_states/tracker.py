@@ -149,6 +149,7 @@ def _extract_queue_metrics(snapshot: Snapshot, directory: ObjectIndex) -> QueueP
         undefined=~roles.defined,
         expires=np.isfinite(roles.expires_s),
         worker_delays=roles.worker_delays,
+        classic=roles.classic,
     )
 
 

@@ -159,6 +159,13 @@ def test_hourly_and_nightly_batches_are_learned(period_s: int, poll_s: int) -> N
     assert 3.67 < min(late) < 3.95
 
 
+def test_busy_subscriber_of_a_new_classic_queue_is_not_taken_for_a_poller() -> None:
+    # The first two polls show acks without a consumer. Afterward, the consumer always has one unacked message.
+    load = Workload(5, 0.2, workers=lambda second: second > 0, prefetch=1, prefill=3, is_classic=True)
+    [found] = judge_workloads([load], 60, depth_age=6)
+    assert found.pattern is SUBSCRIBED
+
+
 def test_a_surge_of_four_minutes_is_no_problem_but_a_longer_one_is() -> None:
     def surge(normal: float, seconds: int) -> Workload:
         return Workload(lambda second: 10 if 200 <= second < 200 + seconds else normal, 0.2)

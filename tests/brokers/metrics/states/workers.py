@@ -30,6 +30,7 @@ class Workload:
     held: Schedule = 0
     # "classic" or "quorum" if the workers use basic.get.
     polls: str = ""
+    is_classic: bool = False
     auto_ack: bool = False
     is_random: bool = False
     hint: WorkPattern | None = None
@@ -83,13 +84,14 @@ def judge_workloads(
     hints = WorkHints(
         codes, np.array([float(load.interval_s) for load in loads]), no, np.array([load.workers_full for load in loads])
     )
+    classic = np.array([load.is_classic or load.polls == "classic" for load in loads])
     trends, outcomes, lasted = QueueTrends(), [Outcome() for _ in loads], np.zeros(len(loads))
     for second, rows in enumerate(zip(*(simulate_metrics(load, seconds, **ages) for load in loads), strict=True)):
         if second % poll_s:
             continue
         names = ("ready", "unacked") if second % counters_s else rows[0]
         metrics = {name: np.array([float(row[name]) for row in rows]) for name in names}
-        poll = QueuePoll(START_MS + 1000 * second, slots, metrics, no, no, no, hints=hints)
+        poll = QueuePoll(START_MS + 1000 * second, slots, metrics, no, no, no, classic=classic, hints=hints)
         trends, states = update_consumer_states(trends, poll)
         states[states == ConsumerState.STARVED] = ConsumerState.FALLING_BEHIND
         warns = np.isin(states, _WARNINGS) & (trends.columns["tentative"] == 0)
