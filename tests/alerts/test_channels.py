@@ -252,6 +252,14 @@ def test_channel_settings_are_encrypted_and_secrets_hidden() -> None:
         ("email", {**MAIL, "port": 70000}, {"port": "Enter a number of at most 65535."}),
         ("email", {**MAIL, "security": "ssl"}, {"security": "Enter one of starttls, tls, none."}),
         ("email", {**MAIL, "to": "ann"}, {"to": "ann is not valid. Enter an email address, such as ops@example.org."}),
+        *(
+            (
+                "email",
+                {**MAIL, "from": text},
+                {"from": f"{text} is not valid. Enter an email address, such as ops@example.org."},
+            )
+            for text in ("@example.org", "ops@[10.0.0.1", "ops@[")
+        ),
         ("email", {**MAIL, "username": "ann"}, {"password": "Enter the password."}),
         ("email", {**MAIL, "ca_pem": "x"}, {"ca_pem": "Invalid PEM certificate."}),
         ("alertmanager", {"url": "http://x/?a"}, {"url": "Remove the query string or fragment"}),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Hashable
+from email.errors import HeaderParseError
 from email.headerregistry import Address
 from typing import Annotated, Literal
 
@@ -86,6 +87,7 @@ def _get_email_address_error(text: str) -> str:
         address = Address(addr_spec=text)
         if text.isascii() and address.username and address.domain:
             return ""
-    except (ValueError, IndexError):  # the parser raises either one for an invalid address
+    # For an invalid address, the parser can raise any of these.
+    except (ValueError, IndexError, AttributeError, UnboundLocalError, HeaderParseError):
         pass
     return f"{f'{text[:100]} is not valid. ' if text else ''}Enter an email address, such as ops@example.org."
