@@ -242,13 +242,15 @@ def test_vhost_settings_can_be_changed_and_undone(
     any_broker.api("PUT", f"vhosts/{vhost}", {"description": "The shop", "tags": "eu,live"})
     settings = Page.open(admin, f"/brokers/{shop.pk}/access/vhost", name=vhost).follow("Settings…")
     asked = settings.press("Save", tracing="1", default_queue_type="quorum")
-    assert f"Vhost {vhost} has 1 classic queue: mails." in asked.text
+    is_ignored = any_broker.release < (3, 12)
+    assert f"{vhost} {'stays classic' if is_ignored else 'has 1 classic queue: mails'}." in asked.text
     assert any_broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
     page = asked.press("Set vhost")
     assert f"Vhost {vhost} was saved." in page.text
     assert "tracing is on" in page.text
     saved = any_broker.api("GET", f"vhosts/{vhost}")
     assert (saved["description"], saved["tags"], saved["tracing"]) == ("The shop", ["eu", "live"], True)
+    assert (saved.get("default_queue_type") == "quorum") is not is_ignored
     if any_broker.release >= (4,):
         assert "Queues are quorum by default" in page.text
     assert "tracing is on" not in page.press("Undo").text
@@ -256,6 +258,8 @@ def test_vhost_settings_can_be_changed_and_undone(
 
 
 def test_dry_run_counts_the_queues_of_the_old_default_type(shop: Broker, any_broker: TestBroker, vhost: str) -> None:
+    if any_broker.release < (3, 12):
+        pytest.skip("This version can't change a vhost's default queue type.")
     any_broker.api("PUT", f"queues/{vhost}/replies", {"durable": True, "auto_delete": True})
     any_broker.api("PUT", f"queues/{vhost}/jobs", {"durable": True, "arguments": {"x-queue-type": "quorum"}})
     # An administrator can change a vhost without having permissions in it.

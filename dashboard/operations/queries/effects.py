@@ -17,9 +17,11 @@ from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
 from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.policies.vhost import is_limit_policy
+from brokers.rabbitmq.versions import parse_version_or_newest
 from brokers.registry.models import Broker
 
 _NAMED: Final = 4
+_UPDATES_DEFAULT_QUEUE_TYPE: Final = (3, 11, 17)
 _DROPS_LATER: Final = frozenset({"max-length", "max-length-bytes", "max-age", "message-ttl", "expires"})
 
 
@@ -85,7 +87,7 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
 
 
 def describe_default_queue_type_changes(calls: OperationCalls, steps: Iterable[Step]) -> list[str]:
-    """Return a warning for each vhost whose new default queue type affects existing queues. Raises BrokerError."""
+    """Return a warning for each vhost whose new default queue type affects queues or is ignored. Raises BrokerError."""
     warnings = (_describe_default_queue_type_change(calls, step) for step in steps if step.operation == "vhost.set")
     return list(filter(None, warnings))
 
@@ -99,6 +101,8 @@ def _describe_default_queue_type_change(calls: OperationCalls, step: Step) -> st
     old = normalize_queue_type(record.get("default_queue_type")) or fetch_default_queue_type(calls.client)
     if old == new:
         return ""
+    if parse_version_or_newest(version := calls.fetch_version()) < _UPDATES_DEFAULT_QUEUE_TYPE:
+        return f"The default queue type of vhost {vhost} stays {old}. RabbitMQ {version} sets it only for a new vhost."
     queues = calls.fetch_json("queues", vhost, disable_stats="true") or ()
     # The default doesn't apply to transient, exclusive and auto-delete queues.
     names = sorted(

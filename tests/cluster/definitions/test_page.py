@@ -46,10 +46,12 @@ def test_selected_rows_are_imported_once_and_undone(shop, admin, any_broker, vho
 def test_new_default_queue_type_needs_a_confirmation_only_on_the_page(shop, admin, api, any_broker, vhost):
     any_broker.api("PUT", f"queues/{vhost}/mails", {"durable": True})
     file = {"vhosts": [{"name": vhost, "metadata": {"default_queue_type": "quorum"}}]}
-    assert f"Vhost {vhost} has 1 classic queue: mails." in submit(admin, shop, file=upload(file)).press("Import").text
+    is_ignored = any_broker.release < (3, 12)
+    asked = submit(admin, shop, file=upload(file)).press("Import")
+    assert f"{vhost} {'stays classic' if is_ignored else 'has 1 classic queue: mails'}." in asked.text
     assert any_broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
-    post(api, shop, "import", file)
-    assert any_broker.api("GET", f"vhosts/{vhost}")["default_queue_type"] == "quorum"
+    assert post(api, shop, "import", file)["result"]["state"] == ("incomplete" if is_ignored else "done")
+    assert (any_broker.api("GET", f"vhosts/{vhost}")["default_queue_type"] == "quorum") is not is_ignored
 
 
 def test_two_files_can_be_compared(shop, admin, vhost):
