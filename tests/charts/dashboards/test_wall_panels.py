@@ -125,7 +125,9 @@ def test_team_verdict_covers_its_own_brokers(user):
     assert list_verdicts(read_live(user, wall)) == ["1 critical"]
 
 
-def test_sum_has_a_gap_if_a_broker_was_down_when_the_range_began(user):
+def test_sum_has_a_gap_if_a_broker_was_down_when_the_range_began(user, clock):
+    # Both brokers' last polls must fall into the same step.
+    clock.freeze()
     poll(poll(make_broker("steady"), ago_ms=20_000))
     poll(poll(make_broker("recovered"), ago_ms=7_200_000))
     assert set(get_line(read_live(user, store(a=SUM)))) - {None} == {54}
