@@ -6,7 +6,7 @@ import math
 import sys
 
 import kombu
-from pika.exceptions import ChannelClosedByBroker, ChannelWrongStateError
+from pika.exceptions import ChannelClosedByBroker, ChannelWrongStateError, StreamLostError
 
 from tests.apps.scorecard.application import QUORUM, Application, Delivery, dead_letter_to
 from tests.apps.scorecard.workload import Setup, Suite
@@ -233,7 +233,8 @@ def _hold_past_timeout(app: Application, restarts: float) -> None:
         while exits <= restarts:
             try:
                 app.run_consumer(queue, lambda one: None if one.body == b"later" else one.ack(), prefetch=64)
-            except (ChannelClosedByBroker, ChannelWrongStateError) as error:
+            # pika drops its connection if RabbitMQ 4.3 cancels the consumer a second time.
+            except (ChannelClosedByBroker, ChannelWrongStateError, StreamLostError) as error:
                 print(f"{app.now:.0f} s: {app.workload.name}: {error}", file=sys.stderr)
             exits += 1
             app.environment.stopped.wait(5)
