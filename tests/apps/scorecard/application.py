@@ -26,6 +26,7 @@ from pika.exceptions import AMQPError
 from tests.apps.scorecard.workload import Workload
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.local_cluster import LocalCluster
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
 QUORUM = {"x-queue-type": "quorum"}
@@ -56,7 +57,14 @@ class Environment:
 
     def add_user(self, name: str, vhost: str) -> None:
         self.broker.api("PUT", f"users/{name}", {"password": self.broker.password, "tags": ""})
-        self.broker.api("PUT", f"permissions/{vhost}/{name}", dict.fromkeys(("configure", "write", "read"), ".*"))
+        path, permissions = f"permissions/{vhost}/{name}", dict.fromkeys(("configure", "write", "read"), ".*")
+
+        def grant() -> object:
+            # Behind a balancer, the next node may not know the user yet.
+            self.broker.api("PUT", path, permissions, expect=(400,))
+            return self.broker.api("GET", path, expect=(404,))
+
+        wait_until(grant, 10, path)
 
     def stop(self) -> None:
         self.stopped.set()
