@@ -87,6 +87,8 @@ def wiped_node(app: Application) -> None:
     cluster.kill(3)
     app.sleep_until(_FORGET_S)
     cluster.wipe(3)
+    # If the node joins before its queues are redeclared, it revives them, and their publishers recover.
+    app.sleep_until(_FORGET_S + 20)
     cluster.restart(3)
     grow = {"vhost_pattern": ".*", "queue_pattern": ".*", "strategy": "even"}
     app.api("POST", f"queues/quorum/replicas/on/{cluster.nodes[2].node}/grow", grow)
