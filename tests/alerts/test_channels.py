@@ -260,6 +260,7 @@ def test_channel_settings_are_encrypted_and_secrets_hidden() -> None:
             )
             for text in ("@example.org", "ops@[10.0.0.1", "ops@[")
         ),
+        ("email", {**MAIL, "to": "(" * 1000}, {"to": f"{'(' * 100} is not valid."}),
         ("email", {**MAIL, "username": "ann"}, {"password": "Enter the password."}),
         ("email", {**MAIL, "ca_pem": "x"}, {"ca_pem": "Invalid PEM certificate."}),
         ("alertmanager", {"url": "http://x/?a"}, {"url": "Remove the query string or fragment"}),
