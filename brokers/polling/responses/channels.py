@@ -140,10 +140,8 @@ def _get_publish_rate(channel: ChannelInfo) -> float | None:
 
 
 def _publishes_without_confirms(channel: ChannelInfo) -> bool:
-    # A new channel's counters are current, but its `confirm` flag is false until it next emits statistics.
-    uses_confirms = channel.confirm is not False or channel.stats.confirm
     # A commit also confirms a publish.
-    return bool(channel.stats.publish) and not uses_confirms and not channel.transactional
+    return bool(channel.stats.publish) and channel.uses_confirms is False and not channel.transactional
 
 
 def _get_activity_sort_key(channel: ChannelInfo) -> tuple[float, int]:

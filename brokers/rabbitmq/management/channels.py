@@ -111,6 +111,12 @@ class ChannelInfo(ApiStruct, frozen=True, kw_only=True):
         """The channel's message statistics. All values are None if the broker reports none."""
         return self.message_stats if isinstance(self.message_stats, ChannelStats) else ChannelStats()
 
+    @property
+    def uses_confirms(self) -> bool | None:
+        """Whether the channel has publisher confirms enabled, or None if unknown."""
+        # A new channel's counters are current, but its `confirm` flag is false until it next emits statistics.
+        return True if self.stats.confirm else self.confirm
+
 
 class OutgoingLink(ApiStruct, frozen=True, kw_only=True):
     queue_name: str = ""

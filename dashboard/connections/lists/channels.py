@@ -46,7 +46,7 @@ class ChannelRowData(ConnectionRowData):
     @property
     def publishing_mode(self) -> str:
         """The channel's publishing mode: `confirm`, `transactional`, or "" for neither."""
-        return "confirm" if self.channel.confirm else "transactional" if self.channel.transactional else ""
+        return "confirm" if self.channel.uses_confirms else "transactional" if self.channel.transactional else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -77,7 +77,9 @@ def list_publishers(
 def _build_row(facts: VisibleBrokerState, client: Client, members: Sequence[tuple[str, ChannelInfo]]) -> PublisherRow:
     handles, channels = {handle for handle, _ in members}, [channel for _, channel in members]
     unconfirmed = sum(math.nan if one.messages_unconfirmed is None else one.messages_unconfirmed for one in channels)
-    modes = {"Confirms" if one.confirm else "Transactions" if one.transactional else "No confirms" for one in channels}
+    modes = {
+        "Confirms" if one.uses_confirms else "Transactions" if one.transactional else "No confirms" for one in channels
+    }
     return PublisherRow(
         facts=facts,
         vhost=client.vhost,
