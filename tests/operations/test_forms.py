@@ -282,6 +282,14 @@ def test_dry_run_counts_the_queues_of_the_old_default_type(shop: Broker, any_bro
     assert "has 1 quorum queue: jobs." in undo.json()["preview"]["notes"][-1]
 
 
+def test_api_result_says_if_the_default_queue_type_was_ignored(broker, vhost):
+    shop, api = register(broker), make_api_client(make_user("ada", Role.ADMINISTRATOR))
+    fields = {"vhost": vhost, "default_queue_type": "quorum"}
+    result = api.call("POST", f"/brokers/{shop.pk}/operations/vhost.set", fields).json()
+    is_ignored = broker.api("GET", f"vhosts/{vhost}").get("default_queue_type") != "quorum"
+    assert (f"The default queue type of vhost {vhost} stays classic." in result["sentence"]) is is_ignored
+
+
 def test_form_warns_about_a_trailing_space(shop: Broker, admin: Client, vhost: str) -> None:
     page = form(admin, shop, "exchange.declare", vhost=vhost).press("Declare exchange", name="refunds ")
     assert "ends with a space" in page.text

@@ -29,6 +29,7 @@ from dashboard.operations.queries.effects import (
     describe_collected_messages,
     describe_default_queue_type_changes,
     describe_deletion_side_effects,
+    describe_ignored_default_queue_type,
     describe_policy_caveats,
     describe_running_taps,
     describe_whether_undo_is_possible,
@@ -91,6 +92,7 @@ def run(
         with _audit_only_on_failure(actor, broker, operation, step):
             change = counter.calls.prepare_change(step)
             check_change_is_safe(broker, change)
+            ignored = describe_ignored_default_queue_type(counter.calls, step)
             counted = _build_preview(counter, step, change) if consent.requires_message_count else None
         allowance = require_confirmation(actor, counted or _build_preview_without_counts(broker, step, change), consent)
         with audit_operation(
@@ -100,7 +102,7 @@ def run(
                 row = StepRunner(broker, done.entry_id, allowance, counter).run(0, step)
             except UnverifiedChangeError as error:
                 raise outcome_checks.schedule_outcome_check(actor, broker, done, change, error) from error
-            done.detail = add_delivery_limit_warning(_describe_result(change, row), [step])
+            done.detail = add_delivery_limit_warning(f"{_describe_result(change, row)} {ignored}".strip(), [step])
     detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
         detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()

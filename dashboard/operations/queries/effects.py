@@ -92,17 +92,38 @@ def describe_default_queue_type_changes(calls: OperationCalls, steps: Iterable[S
     return list(filter(None, warnings))
 
 
-def _describe_default_queue_type_change(calls: OperationCalls, step: Step) -> str:
+def describe_ignored_default_queue_type(calls: OperationCalls, step: Step) -> str:
+    """Return a warning if this RabbitMQ version ignores the step's new default queue type. Raises BrokerError."""
+    if step.operation != "vhost.set" or not _get_default_queue_type(step):
+        return ""
+    if parse_version_or_newest(version := calls.fetch_version()) >= _UPDATES_DEFAULT_QUEUE_TYPE:
+        return ""
+    if not (old := _fetch_replaced_queue_type(calls, step)):
+        return ""
     vhost = step.values["vhost"]
-    new = normalize_queue_type((step.body or step.values).get("default_queue_type"))
-    record = calls.fetch_json("vhosts", vhost, disable_stats="true") if new else None
+    return f"The default queue type of vhost {vhost} stays {old}. RabbitMQ {version} sets it only for a new vhost."
+
+
+def _get_default_queue_type(step: Step) -> str | None:
+    return normalize_queue_type((step.body or step.values).get("default_queue_type"))
+
+
+def _fetch_replaced_queue_type(calls: OperationCalls, step: Step) -> str:
+    """Return an existing vhost's default queue type if the step sets another one, or else ""."""
+    new = _get_default_queue_type(step)
+    record = calls.fetch_json("vhosts", step.values["vhost"], disable_stats="true") if new else None
     if record is None:
         return ""
     old = normalize_queue_type(record.get("default_queue_type")) or fetch_default_queue_type(calls.client)
-    if old == new:
+    return "" if old == new else old
+
+
+def _describe_default_queue_type_change(calls: OperationCalls, step: Step) -> str:
+    if ignored := describe_ignored_default_queue_type(calls, step):
+        return ignored
+    vhost, new = step.values["vhost"], _get_default_queue_type(step)
+    if not (old := _fetch_replaced_queue_type(calls, step)):
         return ""
-    if parse_version_or_newest(version := calls.fetch_version()) < _UPDATES_DEFAULT_QUEUE_TYPE:
-        return f"The default queue type of vhost {vhost} stays {old}. RabbitMQ {version} sets it only for a new vhost."
     queues = calls.fetch_json("queues", vhost, disable_stats="true") or ()
     # The default doesn't apply to transient, exclusive and auto-delete queues.
     names = sorted(
