@@ -86,7 +86,13 @@ def shop(broker: TestBroker, vhost: str, tick: Poll) -> Iterator[Shop]:
 def test_pages_get_depths_early_and_history_gets_one_complete_snapshot(shop: Shop, broker: TestBroker) -> None:
     with broker.connect(shop.vhost) as amqp:
         amqp.channel().basic_publish("", "orders", b"")
-    wait_until(lambda: broker.api("GET", f"queues/{shop.vhost}/orders").get("messages_ready"), 30, "a new depth")
+
+    def is_counted():
+        # Before 4.0, Warren reads counters from the management API, which can report them later than the depth.
+        queue = broker.api("GET", f"queues/{shop.vhost}/orders")
+        return queue.get("messages_ready") and queue.get("message_stats", {}).get("publish")
+
+    wait_until(is_counted, 30, "a new depth and publish count")
     previous_ms, stored = load_latest_snapshot(shop.row).at_ms, Snapshot.objects.count()
     before = read_database_state(DatabaseState(), now_ms())
     shop.proxy.asked.clear()
