@@ -114,9 +114,9 @@ _GATE = (
     ),
     Stage(
         "upgrade",
-        "An upgrade from the latest release, and every release's scenarios",
+        "An upgrade from the latest release, and its scenarios",
         _pytest(
-            "releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[75d8a28b-sqlite]",
+            "releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[7025d514-sqlite]",
             "releases/test_scenarios.py",
         ),
         (NEWEST,),

@@ -11,6 +11,9 @@ FOLDER = Path(__file__).resolve().parent
 ROOT = FOLDER.parents[1]
 COMMIT = re.compile(r"[0-9a-f]{7,40}")
 RELEASES = sorted(path.name for path in FOLDER.iterdir() if COMMIT.fullmatch(path.name))
+# The release whose interfaces are recorded. The others have only their data.
+BASELINE = "7025d514"
+BASELINE_VERSION = "1.3.0"
 # The releases whose processes keep running while today's code migrates their database.
 ROLLING = ("a53e2333", "75d8a28b")
 ENGINES = ("sqlite", "postgresql")
@@ -23,9 +26,9 @@ def read_data(release: str) -> dict[str, bytes]:
         return {member.name: archive.extractfile(member).read() for member in archive}
 
 
-def read_names(release: str) -> dict[str, set[str]]:
-    """Return a release's public names, by interface."""
-    return {path.stem: set(_parse_names(path.read_text())) for path in (FOLDER / release).glob("*.txt")}
+def read_names() -> dict[str, set[str]]:
+    """Return the baseline's public names, by interface."""
+    return {path.stem: set(_parse_names(path.read_text())) for path in sorted((FOLDER / BASELINE).glob("*.txt"))}
 
 
 def format_names(names: Iterable[str]) -> str:

@@ -1,4 +1,4 @@
-"""Lists the current code's names in each interface that docs/reference/stability.md calls stable."""
+"""Lists the current code's names and defaults in each interface that docs/reference/stability.md calls stable."""
 
 from __future__ import annotations
 
@@ -46,23 +46,28 @@ def _list_commands() -> Iterator[str]:
     for name, app in get_commands().items():
         if app == "dashboard":
             parser = load_command_class(app, name).create_parser("warren", name)
-            yield from _list_arguments(f"warren {name}", parser, from_django)
+            yield from list_arguments(f"warren {name}", parser, from_django)
     for name, add_arguments in PARSERS.items():
         parser = argparse.ArgumentParser()
         add_arguments(parser)
-        yield from _list_arguments(f"warren --url URL {name}", parser, from_django)
+        yield from list_arguments(f"warren --url URL {name}", parser, from_django)
 
 
-def _list_arguments(command: str, parser: argparse.ArgumentParser, ignored: set[str]) -> Iterator[str]:
+def list_arguments(command: str, parser: argparse.ArgumentParser, ignored: set[str]) -> Iterator[str]:
+    """Yield a command's subcommands, options, choices and defaults."""
     yield command
+    positionals = [action for action in parser._actions if not action.option_strings]
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for name, subparser in action.choices.items():
-                yield from _list_arguments(f"{command} {name}", subparser, ignored)
+                yield from list_arguments(f"{command} {name}", subparser, ignored)
         elif ignored.isdisjoint(action.option_strings):
             for usage in [f"{command} {option}" for option in action.option_strings] or [command]:
                 yield usage
                 yield from (f"{usage} {choice}" for choice in action.choices or ())
+            if not action.required:
+                for name in action.option_strings or [f"argument {positionals.index(action) + 1}"]:
+                    yield f"{command} default {name}: {action.default!r}"
 
 
 def _list_mcp_tools() -> Iterator[str]:

@@ -9,11 +9,12 @@ Schema = dict[str, Any]
 
 
 def flatten_openapi(document: Schema) -> Iterator[str]:
-    """Yield each operation's arguments, statuses and response fields."""
+    """Yield each operation's ID, arguments, statuses and response fields."""
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             name = f"{method.upper()} {path}"
             yield name
+            yield f"{name} operation ID: {operation['operationId']}"
             parameters = operation.get("parameters", [])
             arguments = {
                 "properties": {one["name"]: one["schema"] for one in parameters},
@@ -27,12 +28,14 @@ def flatten_openapi(document: Schema) -> Iterator[str]:
 
 
 def flatten_input(name: str, schema: Schema, root: Schema | None = None, prefix: str = "") -> Iterator[str]:
-    """Yield a line for each type and each choice that a field accepts, so that accepting more is compatible."""
+    """Yield a line for each type and each choice that a field accepts, so that accepting more is compatible.
+
+    Every optional field has a line for its default, so that declaring a first default is a change too.
+    """
     yield name
-    for path, variants, is_required in _walk_fields(root or schema, schema, prefix):
-        if is_required:
-            yield f"{name} requires {path}"
-        for variant in variants:
+    for path, field, is_required in _walk_fields(root or schema, schema, prefix):
+        yield f"{name} requires {path}" if is_required else f"{name} default {path}: {field.get('default')!r}"
+        for variant in _list_variants(root or schema, field):
             yield from (f"{name} takes {path}: {kind}" for kind in _list_types(variant))
             choices = [variant["const"]] if "const" in variant else variant.get("enum", [])
             yield from (f"{name} takes {path} = {choice!r}" for choice in choices)
@@ -40,7 +43,8 @@ def flatten_input(name: str, schema: Schema, root: Schema | None = None, prefix:
 
 def flatten_output(name: str, schema: Schema, root: Schema | None = None) -> Iterator[str]:
     """Yield one line for each field with all its types, so that returning another type is incompatible."""
-    for path, variants, _ in _walk_fields(root or schema, schema, ""):
+    for path, field, _ in _walk_fields(root or schema, schema, ""):
+        variants = _list_variants(root or schema, field)
         yield f"{name} {path}: {'|'.join(sorted({kind for one in variants for kind in _list_types(one)}))}"
 
 
@@ -56,8 +60,8 @@ def _flatten_response(name: str, response: Schema, document: Schema) -> Iterator
 
 def _walk_fields(
     root: Schema, schema: Schema, prefix: str, parents: tuple[Schema, ...] = ()
-) -> Iterator[tuple[str, list[Schema], bool]]:
-    """Yield each nested field's path, its variants and whether it is required."""
+) -> Iterator[tuple[str, Schema, bool]]:
+    """Yield each nested field's path, its schema and whether it is required."""
     for variant in _list_variants(root, schema):
         if variant in parents:  # a recursive schema
             continue
@@ -66,7 +70,7 @@ def _walk_fields(
                 yield from _walk_fields(root, variant[keyword], prefix + suffix, (*parents, variant))
         for name, field in variant.get("properties", {}).items():
             path = f"{prefix}.{name}" if prefix else name
-            yield path, _list_variants(root, field), name in variant.get("required", [])
+            yield path, field, name in variant.get("required", [])
             yield from _walk_fields(root, field, path, (*parents, variant))
 
 

@@ -97,8 +97,8 @@ def test_release_keeps_working_on_the_migrated_database(release, database_url, o
         rule = create_rule(old)
         old.publish(3)
         results = {name: run.result() for name, run in run_scenarios(old, vhosts).items()}
-        recorded = {name: read_recording(release)[name] for name in SCENARIOS}
-        assert not list(find_differences(recorded, results, frozenset()))
+        # The baseline is newer, so its results have more fields.
+        assert not list(find_differences(results, read_recording(), frozenset()))
         wait_for_webhook(old, receiver, "firing")
         assert_pages_open(old, browser, paths)
         assert old.server.child_pids() == processes

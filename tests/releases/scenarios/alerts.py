@@ -63,7 +63,7 @@ def raise_threshold(program: Program, rule_id: int) -> dict[str, Any]:
 
 
 def list_webhooks(program: Program, receiver: Receiver) -> list[Received]:
-    """Return the webhooks of the program's rule. Since 1.1, a new channel also gets detected problems."""
+    """Return the webhooks of the program's rule. A new channel also gets detected problems."""
     return [request for request in receiver.requests if request.json["rule"] == program.vhost]
 
 

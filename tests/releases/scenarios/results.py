@@ -1,4 +1,4 @@
-"""Reduces a result to what is stable, and stores the results of a release."""
+"""Reduces a result to what is stable, and stores the baseline release's results."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import re
 from collections import defaultdict
 from typing import Any
 
-from tests.releases.catalog import FOLDER
+from tests.releases.catalog import BASELINE, FOLDER
 
 Recording = dict[str, dict[str, Any]]
 
-_FILE = "scenarios.jsonl"
+_FILE = FOLDER / BASELINE / "scenarios.jsonl"
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|\+00:00)")
 # Only the type of these fields is compared.
 _WORDING = {"advice", "detail", "errors", "line", "outcome_summary", "says", "sentence", "text", "title", "why"}
@@ -56,16 +56,15 @@ def _reduce_to_types(value: Any) -> Any:
     return None if value is None else f"<{type(value).__name__}>"
 
 
-def read_recording(release: str) -> Recording:
-    """Return a release's results, by scenario and step."""
-    path = FOLDER / release / _FILE
+def read_recording() -> Recording:
+    """Return the baseline's results, by scenario and step."""
     recording: Recording = defaultdict(dict)
-    for line in path.read_text().splitlines() if path.exists() else ():
+    for line in _FILE.read_text().splitlines() if _FILE.exists() else ():
         scenario, step, result = json.loads(line)
         recording[scenario][step] = result
     return dict(recording)
 
 
-def append_recording(release: str, scenario: str, steps: dict[str, Any]) -> None:
-    with (FOLDER / release / _FILE).open("a") as file:
+def append_recording(scenario: str, steps: dict[str, Any]) -> None:
+    with _FILE.open("a") as file:
         file.writelines(f"{json.dumps([scenario, step, result])}\n" for step, result in steps.items())

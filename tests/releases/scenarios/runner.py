@@ -9,33 +9,26 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import Any
 
-from tests.releases.catalog import read_names
 from tests.releases.scenarios import alerts, dead_letters, monitoring, permissions
 from tests.releases.scenarios.program import Program, create_vhost
 from tests.releases.scenarios.results import normalize
 from tests.support.rabbitmq.brokers import TestBroker
 
-# Each script, and the newest public name that it needs.
 SCENARIOS = {
-    "queues": (monitoring.read_queues, "GET /api/v1/brokers"),
-    "errors": (monitoring.send_invalid_requests, "GET /api/v1/brokers"),
-    "viewer": (monitoring.use_viewer_token, "warren token create --role"),
-    "remote-commands": (monitoring.run_remote_commands, "warren queues"),
-    "replay": (dead_letters.replay_through_api, "POST /api/v1/replays"),
-    "failing-replay": (dead_letters.replay_to_failing_consumer, "warren replay --to-own-queue"),
-    "replay-command": (dead_letters.replay_with_commands, "warren replay"),
-    "export": (dead_letters.export_and_publish, "warren messages export"),
-    "archive": (dead_letters.archive_and_put_back, "GET /api/v1/brokers/{broker_id}/inbox"),
-    "webhooks": (alerts.receive_webhooks, "POST /api/v1/alerts/channels"),
-    "rule-files": (alerts.apply_rule_files, "warren rules apply"),
-    "permission-edit": (permissions.edit_permissions, "POST /api/v1/brokers/{broker_id}/access/plans"),
-    "permission-check": (permissions.check_permissions, "warren access may"),
+    "queues": monitoring.read_queues,
+    "errors": monitoring.send_invalid_requests,
+    "viewer": monitoring.use_viewer_token,
+    "remote-commands": monitoring.run_remote_commands,
+    "replay": dead_letters.replay_through_api,
+    "failing-replay": dead_letters.replay_to_failing_consumer,
+    "replay-command": dead_letters.replay_with_commands,
+    "export": dead_letters.export_and_publish,
+    "archive": dead_letters.archive_and_put_back,
+    "webhooks": alerts.receive_webhooks,
+    "rule-files": alerts.apply_rule_files,
+    "permission-edit": permissions.edit_permissions,
+    "permission-check": permissions.check_permissions,
 }
-
-
-def list_supported_scenarios(release: str) -> list[str]:
-    names = set().union(*read_names(release).values())
-    return [scenario for scenario, (_, needed) in SCENARIOS.items() if needed in names]
 
 
 @contextmanager
@@ -52,6 +45,5 @@ def run_scenarios(program: Program, vhosts: dict[str, str]) -> dict[str, Future[
 
 
 def _run_scenario(name: str, program: Program) -> dict[str, Any]:
-    script, _ = SCENARIOS[name]
-    text = json.dumps(dict(script(program))).replace(program.vhost, "VHOST")
+    text = json.dumps(dict(SCENARIOS[name](program))).replace(program.vhost, "VHOST")
     return {step: normalize(result) for step, result in json.loads(text).items()}
