@@ -16,6 +16,10 @@ class ReplayError(MessagesError):
     """The replay can't continue. The error message says why, and where the messages are now."""
 
 
+class ReplayPausedError(ReplayError):
+    """The replay can continue after a user has removed the cause, so its job pauses."""
+
+
 class ArchiveFullError(MessagesError):
     """The archive has reached its size limit, or the disk is almost full. The remaining messages stay in RabbitMQ."""
 

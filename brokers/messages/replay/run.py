@@ -9,7 +9,7 @@ from brokers.core import clock
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.archive.durable_commits import durable_commits
 from brokers.messages.delivery_limit.interrupted_reads import MAX_FAILED_READS, describe_leftovers
-from brokers.messages.errors import ReplayError
+from brokers.messages.errors import ReplayError, ReplayPausedError
 from brokers.messages.queues.counts import count_remaining_messages
 from brokers.messages.queues.unacked import describe_unacked_messages
 from brokers.messages.reading.memory_budget import REORDERED
@@ -95,7 +95,7 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
                 break
             was_interrupted = False
             backoff.reset()
-        except UndoUnavailableError as error:
+        except (UndoUnavailableError, ReplayPausedError) as error:
             running.pause(error.detail)
         except ForbiddenError as error:
             # A retry would be denied too.

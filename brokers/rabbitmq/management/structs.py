@@ -28,6 +28,12 @@ class Whoami(ApiStruct, frozen=True, kw_only=True):
         return _parse_tags(self.tags)
 
 
+class Rate(ApiStruct, frozen=True, kw_only=True):
+    """A counter's recent increase per second."""
+
+    rate: float = 0.0
+
+
 class MessageStats(ApiStruct, frozen=True, kw_only=True):
     """Cumulative message counters since the broker began collecting the object's statistics."""
 
@@ -45,6 +51,9 @@ class MessageStats(ApiStruct, frozen=True, kw_only=True):
     redeliver: Count | None = None
     return_unroutable: Count | None = None
     drop_unroutable: Count | None = None
+    get_details: Rate = Rate()
+    get_no_ack_details: Rate = Rate()
+    get_empty_details: Rate = Rate()
 
 
 MaybeStats = MessageStats | list[Any] | None

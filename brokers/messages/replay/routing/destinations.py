@@ -42,6 +42,8 @@ class Destination:
     must_keep_key: bool = False
     # Why the message may miss its source queue, and so needs a safety copy.
     safety_note: str = ""
+    # The target queue, if Warren doesn't know whether its consumer could retry through this route.
+    unanswered_queue: str = ""
 
     @property
     def address(self) -> Address:

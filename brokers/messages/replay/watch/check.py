@@ -37,6 +37,7 @@ def check_targets(watch: Watch, meter: QueueMeter) -> None:
     if any(target.acks + watch.max_failures < target.sent for target in busy):
         # Late statistics can make a queue look empty for a moment.
         watch.consumed_ms = watch.drained_ms = None
+    watch.update_acked()
     if watch.drained_ms is not None:
         return
     was_retrying = watch.retrying

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from itertools import starmap
 
 from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
@@ -76,6 +77,8 @@ class ReplayMonitor:
         self._needs_baselines = False
         self._is_measuring_baseline = False
         self._sent = 0
+        # After each batch: the job's number of sent messages, and each target's share of them.
+        self._sent_marks: deque[tuple[int, dict[str, int]]] = deque()
         self._fails_late = False
         self._acks_before: dict[str, int] = {}
         self._follow_at = self._allowed_at = self._measure_at = clock.monotonic()
@@ -136,8 +139,18 @@ class ReplayMonitor:
         for name in counts.keys() & self._watch.targets.keys():
             self._flows[name].sent += counts[name]
         if self._watch.sent_ms:
-            self._watch.record_sent(counts, clock.now_ms())
-            self._running.save_progress(progress=serialize_watch(self._watch))
+            watch = self._watch
+            watch.record_sent(counts, clock.now_ms())
+            watch.sent += len(messages)
+            self._sent_marks.append((watch.sent, {name: target.sent for name, target in watch.targets.items()}))
+            self._running.save_progress(progress=serialize_watch(watch))
+
+    def count_acked_messages(self) -> int:
+        """Return how many of the job's first messages RabbitMQ has counted acks for."""
+        if self._flows and clock.monotonic() >= self._measure_at:
+            self._measure()
+            self._measure_at = clock.monotonic() + _MAX_INTERVAL_S
+        return self._watch.acked
 
     def count_messages_allowed_now(self) -> int:
         """Return how many messages may be sent beyond those confirmed. Sets `must_stop` and `waits_for`."""
@@ -332,8 +345,24 @@ class ReplayMonitor:
             if sample is not None and name in self._flows:
                 acks = watch.targets[name].acks - self._acks_before.get(name, 0)
                 self._flows[name].record_sample(sample, acks, clock.monotonic())
+        self._record_acked_messages()
         if self._is_measuring_baseline and self._processed > processed:
             self._allowed_at = clock.monotonic()
+
+    def _record_acked_messages(self) -> None:
+        watch = self._watch
+        missing = sum(flow.count_missing_acks(clock.monotonic()) for flow in self._flows.values())
+        # Later acks would otherwise stand in for the messages that were dropped.
+        if not watch.can_count_acks or missing > watch.max_failures:
+            return
+        while self._sent_marks and all(starmap(self._has_acked, self._sent_marks[0][1].items())):
+            watch.acked, _ = self._sent_marks.popleft()
+
+    def _has_acked(self, queue: str, count: int) -> bool:
+        """Return whether the job's first `count` messages have left a queue, and it has counted as many acks."""
+        target = self._watch.targets[queue]
+        flow = self._flows.get(queue, TargetFlow())
+        return count <= min(target.acks, target.sent - flow.sent + flow.processed)
 
     def _fetch_level(self, name: str) -> int:
         """Return a failure queue's level, or 0 if it is unknown."""

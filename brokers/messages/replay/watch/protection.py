@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Final
@@ -18,6 +19,8 @@ _LOSS_WEIGHT: Final = 100 // FAILURE_PERCENT - 1
 # A message counts as a success only after this time, because its failure takes a moment to show.
 _SETTLE_S: Final = 1.0
 _MIN_FAILURES: Final = 10
+# Consumers that were here this recently may only be restarting.
+_RESTART_S: Final = 30.0
 
 
 @dataclass(slots=True)
@@ -32,6 +35,11 @@ class TargetFlow:
     processed: int = 0
     acks: int = 0
     prefetch: int | None = None
+    # When the queue last had readers, and since when RabbitMQ can't count all their acks.
+    _read_at: float = -math.inf
+    _uncounted_since: float | None = None
+    # The processed messages for which no ack can be expected.
+    _uncounted: int = 0
     # Each mark has a time, the number sent by then, and the number of acks that clears those messages.
     _marks: deque[tuple[float, int, int]] = field(default_factory=deque)
     _history: deque[tuple[float, int]] = field(default_factory=lambda: deque([(0.0, 0)]))
@@ -51,12 +59,17 @@ class TargetFlow:
             elif now - at >= STATS_LAG_S:
                 bounds.append(sent - sample.ready - sample.unacked)
         self.processed = max(bounds)
+        self._record_readers(sample, now)
         self.delivered = max(self.delivered, self.processed, left_queue)
         while marks and marks[0][1] <= self.processed:
             marks.popleft()
         self._history.append((now, self.processed))
         while now - self._history[1][0] > STATS_LAG_S:
             self._history.popleft()
+
+    def is_idle(self, now: float) -> bool:
+        """Return whether the queue has no readers to protect."""
+        return now - self._read_at > _RESTART_S
 
     def count_allowed_by_backlog(self, limit: int, now: float) -> int:
         """Return how many more messages keep the replay's share of the backlog within `limit`."""
@@ -68,13 +81,29 @@ class TargetFlow:
     def count_allowed_by_successes(self, failures: int, now: float, *, fails_late: bool = False) -> int:
         """Return how many more messages the successes justify. `fails_late`: only the statistics show failures."""
         settled = self._get_processed_at(now - (STATS_LAG_S if fails_late else _SETTLE_S))
-        lost = max(0, self._get_processed_at(now - STATS_LAG_S) - self.acks - failures)
-        return TRIAL + _GROWTH * max(0, min(settled - failures, self.acks) - _LOSS_WEIGHT * lost) - self.sent
+        successes = min(settled - failures, self.acks + self._uncounted)
+        lost = max(0, self.count_missing_acks(now) - self._uncounted - failures)
+        return TRIAL + _GROWTH * max(0, successes - _LOSS_WEIGHT * lost) - self.sent
+
+    def count_missing_acks(self, now: float) -> int:
+        """Count the messages that have left the queue, and whose acks the statistics should show by now."""
+        return max(0, self._get_processed_at(now - STATS_LAG_S) - self.acks)
 
     def lacks_acks(self, now: float) -> bool:
         """Return whether too many messages have left the queue without an ack, whatever else is failing."""
         processed = self._get_processed_at(now - STATS_LAG_S)
-        return FailureWindow().is_exceeded(processed, processed - self.acks)
+        return FailureWindow().is_exceeded(processed, self.count_missing_acks(now) - self._uncounted)
+
+    def _record_readers(self, sample: QueueSample, now: float) -> None:
+        if sample.has_readers:
+            self._read_at = now
+        if sample.counts_acks:
+            self._uncounted_since = None
+        elif self._uncounted_since is None:
+            self._uncounted_since = now
+        elif now - self._uncounted_since >= STATS_LAG_S:
+            # The statistics would list a new AMQP 0-9-1 consumer by now.
+            self._uncounted = max(self._uncounted, self.processed - self.acks)
 
     def _get_processed_at(self, moment: float) -> int:
         return next((processed for at, processed in reversed(self._history) if at <= moment), 0)

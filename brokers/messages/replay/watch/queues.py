@@ -118,17 +118,23 @@ class QueueMeter:
             live = self.fetch_live_counts(queue)
         ready, consumers = live or (record.messages_ready or 0, record.consumers or 0)
         limits = [(one.prefetch_count or 0) if one.ack_required else 0 for one in record.consumer_details or ()]
-        auto_acks = (record.stats.deliver_no_ack or 0) + (record.stats.get_no_ack or 0)
+        stats = record.stats
+        auto_acks = (stats.deliver_no_ack or 0) + (stats.get_no_ack or 0)
+        fetches = stats.get_details, stats.get_no_ack_details, stats.get_empty_details
+        # AMQP 1.0 and MQTT consumers have no channel.
+        channels = sum(bool(one.channel.name) for one in record.consumer_details or ())
         return QueueSample(
             ready,
             consumers,
             unacked=record.messages_unacknowledged or 0,
             total=record.messages,
-            acks=(record.stats.ack or 0) + auto_acks,
+            acks=(stats.ack or 0) + auto_acks,
             auto_acks=auto_acks,
-            redeliveries=record.stats.redeliver or 0,
+            redeliveries=stats.redeliver or 0,
             prefetch=sum(limits) if live and len(limits) >= consumers and all(limits) else None,
             is_live=live is not None,
+            is_polled=any(one.rate > 0 for one in fetches),
+            counts_acks=record.messages is not None and channels >= consumers,
         )
 
     def close(self) -> None:

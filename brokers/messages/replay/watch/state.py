@@ -35,6 +35,14 @@ class QueueSample:
     is_live: bool = True
     # The part of `acks` that was automatic, and so says nothing about processing.
     auto_acks: int = 0
+    # A client fetches messages with basic.get, and so isn't among the consumers.
+    is_polled: bool = False
+    # RabbitMQ counts acks only for AMQP 0-9-1 channels, and only while it collects statistics.
+    counts_acks: bool = True
+
+    @property
+    def has_readers(self) -> bool:
+        return bool(self.consumers) or self.is_polled
 
 
 class WatchedTarget(msgspec.Struct):
@@ -156,6 +164,9 @@ class Watch(msgspec.Struct):
     # How long a message takes to pass through all the retry queues that aren't empty.
     retry_delay_ms: int = 0
     sent_ms: int = 0
+    # How many messages were sent, and how many of the first ones RabbitMQ has counted acks for.
+    sent: int = 0
+    acked: int = 0
     # When the messages had left the targets, and when they had also left the retry queues.
     consumed_ms: int | None = None
     drained_ms: int | None = None
@@ -201,12 +212,24 @@ class Watch(msgspec.Struct):
         """The time up to which all failures are accounted for."""
         return min((queue.verified_ms for queue in self.failure_queues.values()), default=self.drained_ms or 0)
 
+    @property
+    def can_count_acks(self) -> bool:
+        """Whether an ack in a target queue shows that a message was processed."""
+        return not self.blind_spot and not any(target.has_auto_acks for target in self.targets.values())
+
     def record_sent(self, counts: Mapping[str, int], now_ms: int) -> None:
         """Record that more messages have reached the targets."""
         self.sent_ms, self.consumed_ms, self.drained_ms = now_ms, None, None
         for name, count in counts.items():
             if target := self.targets.get(name):
                 target.sent, target.acks_to_drain, target.is_drained = target.sent + count, None, False
+
+    def update_acked(self) -> None:
+        """Count all messages as acked once they have left their targets, and each was acked or has failed again."""
+        targets = self.targets.values()
+        missing_acks = sum(max(0, target.sent - target.acks) for target in targets)
+        if self.can_count_acks and missing_acks <= self.failed and all(target.is_drained for target in targets):
+            self.acked = self.sent
 
     def get_end_ms(self) -> int:
         """Return when watching ends."""
