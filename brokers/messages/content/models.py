@@ -122,7 +122,7 @@ class SavedHeaderEdit(models.Model):
 
 
 class ReplayChoice(models.Model):
-    """A user's answer about a queue, which later replay dialogs reuse. See `replay.preview.choices`."""
+    """A user's answer about a queue, which later replay dialogs reuse. See `replay.routing.choices`."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
     vhost = models.CharField(max_length=255)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from brokers.messages.replay.preview.choices import RETRIES, build_listener_subject, load_choice, save_choice
+from brokers.messages.replay.routing.choices import RETRIES, build_listener_subject, load_choice, save_choice
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act

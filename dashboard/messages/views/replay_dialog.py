@@ -18,8 +18,8 @@ from brokers.core.text.queue_links import build_dead_letters_url, build_queue_ur
 from brokers.core.text.wording import format_quantity
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
-from brokers.messages.replay.preview.choices import is_chosen_for_a_listener
 from brokers.messages.replay.preview.dry_run_report import DryRun
+from brokers.messages.replay.routing.choices import is_chosen_for_a_listener
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
 from brokers.registry.stored_details import load_queue_details
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor

@@ -11,10 +11,10 @@ from typing import Final
 from brokers.messages.queues import amqp10_use
 from brokers.messages.queues.facts import fetch_queue_record
 from brokers.messages.replay.preparing.outgoing import Outgoing
-from brokers.messages.replay.preview.choices import RETRIES, load_choice
 from brokers.messages.replay.preview.dry_run_report import Risk, RiskCode
-from brokers.messages.replay.preview.retry_permissions import check_retry_access, list_consumer_users
+from brokers.messages.replay.routing.choices import RETRIES, load_choice
 from brokers.messages.replay.routing.exchanges import name_replay_exchange
+from brokers.messages.replay.routing.retry_permissions import check_retry_access, list_consumer_users
 from brokers.messages.replay.spec import Spec
 from brokers.messages.undo.copies import KEPT_DAYS
 from brokers.rabbitmq.errors import BrokerError
