@@ -36,4 +36,29 @@ class Break(NamedTuple):
     unrecorded: str = ""
 
 
-BREAKS: tuple[Break, ...] = ()
+def _change_default(interface: str, field: str, recorded: object, now: object) -> Name:
+    return Name(interface, f"{field}: {recorded!r}", f"{field}: {now!r}")
+
+
+_QUEUE = "/api/v1/brokers/{broker_id}/queues/{vhost}/{name}"
+
+BREAKS: tuple[Break, ...] = (
+    Break(
+        "Peeks and exports use the temporary policy by default",
+        names=(
+            _change_default("api", f"GET {_QUEUE}/messages default allow_policy", False, None),
+            _change_default("api", f"GET {_QUEUE}/messages/plan default allow_policy", False, None),
+            _change_default("api", f"POST {_QUEUE}/scan default body.allow_policy", True, None),
+            _change_default("mcp", "failed_messages default allow_policy", True, None),
+            *(
+                _change_default("commands", f"{command} messages {verb} default --allow-policy", False, None)
+                for command in ("warren", "warren --url URL")
+                for verb in ("export", "look", "peek")
+            ),
+        ),
+    ),
+    Break(
+        "`allow_policy` means the same for every peek",
+        unrecorded="No scenario reads a long quorum queue, or runs on an untested RabbitMQ.",
+    ),
+)
