@@ -28,8 +28,8 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.registry.models import Broker
 
-# The maximum number of messages and bytes per commit.
-_BATCH, _BATCH_BYTES = 250, 8 << 20
+# The maximum number of messages per commit. The reader limits their bytes.
+_BATCH = 250
 
 
 @dataclass(slots=True)
@@ -170,7 +170,7 @@ class Archiver:
             consumer = self._ready[0].consumer
             size = 0
             batch: list[_Pending] = []
-            while self._ready and self._ready[0].consumer is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
+            while self._ready and self._ready[0].consumer is consumer and len(batch) < _BATCH:
                 batch.append(self._ready.popleft())
                 size += batch[-1].message.size
             self.result.ids += storage.insert_messages(

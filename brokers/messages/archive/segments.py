@@ -18,6 +18,7 @@ from django.db.models import QuerySet
 
 from brokers.messages.archive.durable_commits import require_postgresql_flush
 from brokers.messages.archive.signals import archive_changed
+from brokers.messages.batching import split_into_batches
 from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import ArchiveUnreadableError, SegmentDamagedError
 from brokers.messages.models import ArchiveKey, ArchiveSegment
@@ -159,17 +160,12 @@ def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
 
 
 def _split_into_segments(messages: Sequence[Delivery | RawMessage]) -> Iterator[list[_Slot]]:
-    slots: list[_Slot] = []
-    total = 0
-    for message in messages:
-        size = len(message.properties) + len(message.body)
-        if slots and (len(slots) == SEGMENT_MESSAGES or total + size > SEGMENT_BYTES):
-            yield slots
-            slots = []
-            total = 0
-        slots.append((message.exchange, message.routing_key, message.properties, message.body))
-        total += size
-    yield slots
+    for batch in split_into_batches(messages, _get_content_size, SEGMENT_MESSAGES, SEGMENT_BYTES):
+        yield [(message.exchange, message.routing_key, message.properties, message.body) for message in batch]
+
+
+def _get_content_size(message: Delivery | RawMessage) -> int:
+    return len(message.properties) + len(message.body)
 
 
 def _seal_slots(key: ArchiveKey, slots: list[_Slot]) -> dict[str, object]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from operator import itemgetter
 
 from django.db import connection, transaction
-from django.db.models import QuerySet
+from django.db.models import F, QuerySet
+from django.db.models.functions import Coalesce
 
 from brokers.core import clock
 from brokers.core.large_tables import match_ids
@@ -17,6 +19,7 @@ from brokers.messages.archive.group_keys import compute_initial_group_keys
 from brokers.messages.archive.notes import ArchiveNote
 from brokers.messages.archive.place_field import SEALED_PLACES, match_place_unindexed
 from brokers.messages.archive.signals import archive_changed, messages_stored
+from brokers.messages.batching import split_into_batches
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
@@ -28,8 +31,8 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, get_delivery_count
 from brokers.registry.models import Broker
 
-# The maximum total size of the messages loaded from the archive at once.
-_BATCH_BYTES = 32 << 20
+# The size of a row's message in memory. Headers can be larger than the body.
+CONTENT_SIZE = F("size") + Coalesce("properties_size", 0)
 # A message that was dead-lettered into a safety queue has that queue's name as its routing key.
 _SAFETY_QUEUE = b"warren.safety."
 # `bulk_create` takes several times as long as everything else that archiving does with a message.
@@ -135,16 +138,15 @@ def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
     return compute_digest_ignoring_dead_lettering(properties, content, queue)
 
 
+def split_ids_into_batches(sizes: Iterable[tuple[int, int]], max_count: int) -> Iterator[list[int]]:
+    """Yield the IDs of messages that fit in memory together. `sizes` has each one's ID and `CONTENT_SIZE`."""
+    for batch in split_into_batches(sizes, itemgetter(1), max_count):
+        yield [pk for pk, _ in batch]
+
+
 def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
-    """Return the first IDs whose bodies fit in memory together, and always at least one."""
-    ids: list[int] = []
-    left = _BATCH_BYTES
-    for pk, size in messages.values_list("pk", "size")[:max_count]:
-        left -= size
-        if ids and left < 0:
-            break
-        ids.append(pk)
-    return ids
+    """Return the first IDs whose messages fit in memory together."""
+    return next(split_ids_into_batches(messages.values_list("pk", CONTENT_SIZE)[:max_count], max_count), [])
 
 
 def iter_loaded_messages(
@@ -153,11 +155,10 @@ def iter_loaded_messages(
     """Yield the messages with these IDs that still have content, oldest first. Raises ArchiveUnreadableError."""
     ordered = sorted(ids)
     rows = ArchivedMessage.objects.order_by("pk")
-    start = 0
-    while wanted := ordered[start : start + max_count]:
-        batch = select_batch_ids(rows.filter(match_ids(wanted)), max_count)
-        start += wanted.index(batch[-1]) + 1 if batch else max_count
-        yield from load_contents(rows.filter(match_ids(batch)), skips_damaged=skips_damaged)
+    for start in range(0, len(ordered), max_count):
+        sizes = rows.filter(match_ids(ordered[start : start + max_count])).values_list("pk", CONTENT_SIZE)
+        for batch in split_ids_into_batches(sizes, max_count):
+            yield from load_contents(rows.filter(match_ids(batch)), skips_damaged=skips_damaged)
 
 
 def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:

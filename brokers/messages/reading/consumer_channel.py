@@ -12,6 +12,7 @@ import math
 from dataclasses import dataclass, field
 
 from brokers.core import clock
+from brokers.messages.reading.delivery_buffer import DeliveryBuffer
 from brokers.rabbitmq.amqp.channel import Channel
 
 # AMQP's highest prefetch count.
@@ -35,6 +36,7 @@ class ConsumerChannel:
     - `due` lists the delivery tags whose acks have not been sent yet.
     - `highest` is the highest delivery tag acknowledged so far.
     - `sizes` maps the tags of the unacked messages that have been read to their sizes, and `size` is their sum.
+    - `unread` has the deliveries that have arrived, and `came` counts those that have been read.
     - `ack_by` is the time at which a paused consumer must send its acks.
     """
 
@@ -57,15 +59,23 @@ class ConsumerChannel:
     sizes: dict[int, int] = field(default_factory=dict)
     size: int = 0
     ack_by: float = math.inf
+    unread: DeliveryBuffer = field(default_factory=DeliveryBuffer)
+
+    def __post_init__(self) -> None:
+        self.channel.on_delivery = self.unread.append
 
     @property
     def unacknowledged(self) -> int:
         """How many messages the broker has delivered and still counts against the prefetch."""
-        return self.came + len(self.channel.deliveries) - self.acknowledged
+        return self.came + len(self.unread) - self.acknowledged
 
     @property
     def is_full(self) -> bool:
         return self.unacknowledged >= self.carried + self.window
+
+    @property
+    def has_received_all(self) -> bool:
+        return self.came + len(self.unread) >= self.wanted
 
     @property
     def acks_allowed(self) -> int:

@@ -1,4 +1,4 @@
-"""Chooses prefetch counts that keep a read within its memory budget.
+"""Chooses prefetch counts that keep a read within the broker's memory budget, and within Warren's own memory.
 
 RabbitMQ limits deliveries by count, not by size, so the size of the next messages has to be estimated.
 """
@@ -10,6 +10,8 @@ from typing import Final
 from brokers.core import clock
 from brokers.messages.reading.memory_budget import MINIMUM, MemoryBudget
 
+# How much of Warren's memory the messages of one prefetch should take.
+PREFETCH_BYTES: Final = 32 << 20
 # Until messages have arrived, they are assumed to be this large, unless the whole queue is smaller.
 _UNSEEN_SIZE: Final = 1 << 20
 _SAMPLE: Final = 10
@@ -65,8 +67,12 @@ class PrefetchPlanner:
         return not prefetch / 2 <= self._limit_to_share(max(prefetch, wanted)) <= prefetch * 2
 
     @property
+    def _expected_size(self) -> int:
+        return max(int(self._recent_size), self._budget.mean_size or 0)
+
+    @property
     def _cost_per_message(self) -> int:
-        return self._budget.estimate_cost(1, max(int(self._recent_size), self._budget.mean_size or 0))
+        return self._budget.estimate_cost(1, self._expected_size)
 
     @property
     def _hidden_size(self) -> float:
@@ -76,6 +82,7 @@ class PrefetchPlanner:
 
     def _limit_to_share(self, count: int) -> int:
         budget, each = self._budget, self._cost_per_message
+        count = max(1, min(count, PREFETCH_BYTES // max(1, self._expected_size)))
         hidden = budget.estimate_cost(0, int(self._hidden_size))
         if count == 1 or max(count * each, hidden) <= MINIMUM:
             return count

@@ -14,7 +14,7 @@ A quorum queue before RabbitMQ 3.13 can need more channels to keep its order.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from brokers.core import clock
 from brokers.messages.reading.consumer_channel import MAX_PREFETCH, REUSES_TAGS, ConsumerChannel
@@ -92,7 +92,7 @@ class Reader:
             self._consumers[-1].wanted += count
 
     def read(self) -> tuple[ConsumerChannel, list[Delivery]] | None:
-        """Return a channel and its new deliveries, or None if nothing new has arrived.
+        """Return a channel and a batch of its new deliveries, or None if nothing new has arrived.
 
         The caller must call `process_events` on the connection to receive more. Raises BrokerError.
         """
@@ -102,17 +102,15 @@ class Reader:
         consumer = self._consumers[-1]
         if consumer.channel.error is not None:
             raise consumer.channel.error
-        if not consumer.channel.deliveries:
+        if not consumer.unread:
             self._handle_idle_channel(consumer)
         consumer = self._consumers[-1]
-        channel = consumer.channel
-        if not channel.deliveries:
+        if not consumer.unread:
             return None
         self._heard_at = clock.monotonic()
-        came = list(channel.deliveries)
-        channel.deliveries.clear()
+        came = consumer.unread.pop_batch()
         self._record_deliveries(consumer, came)
-        is_done = channel.cancelled or consumer.came >= consumer.wanted
+        is_done = consumer.channel.cancelled or consumer.has_received_all
         if is_done or self._planner.should_replace(consumer.window, min(self.window, self.left)):
             self._stop_consumer(consumer)
         return consumer, came
@@ -142,6 +140,9 @@ class Reader:
         for consumer in self._consumers:
             if consumer.due and consumer.parked is not None:
                 consumer.send_acks_if_needed()
+            elif consumer.due and consumer.has_received_all:
+                # The acks needn't wait until the caller has space for the unread messages.
+                self._stop_consumer(consumer)
         if self._held_cost <= MINIMUM:
             return None
         pressure = MemoryLimit.ALARM if has_alarm else self._budget.find_pressure()
@@ -153,7 +154,7 @@ class Reader:
     @property
     def held_count(self) -> int:
         """The number of messages that will be requeued, including deliveries not yet read."""
-        return sum(len(consumer.held) + len(consumer.channel.deliveries) for consumer in self._consumers)
+        return sum(len(consumer.held) + len(consumer.unread) for consumer in self._consumers)
 
     @property
     def has_deferred_acks(self) -> bool:
@@ -172,21 +173,18 @@ class Reader:
         if self._consumers:
             self._stop_consumer(self._consumers[-1])
 
-    def drain_deliveries(self) -> list[tuple[ConsumerChannel, list[Delivery]]]:
-        """Stop requesting messages, and return those that were delivered but not yet read."""
+    def drain_deliveries(self) -> Iterator[tuple[ConsumerChannel, list[Delivery]]]:
+        """Stop requesting messages, and yield batches of those that were delivered but not yet read."""
         try:
             self.stop()
         except BrokerError:
             if self.connection.error is None:
                 raise
             # The connection is closed, so no more messages will arrive.
-        pending = [
-            (consumer, list(consumer.channel.deliveries)) for consumer in self._consumers if consumer.channel.deliveries
-        ]
-        for consumer, came in pending:
-            consumer.came += len(came)
-            consumer.channel.deliveries.clear()
-        return pending
+        for consumer in self._consumers:
+            while came := consumer.unread.pop_batch():
+                consumer.came += len(came)
+                yield consumer, came
 
     def requeue_held_messages(self, *, by_closing: bool = False) -> bool:
         """Requeue all messages that were held or never read, keeping their original order.
@@ -205,14 +203,14 @@ class Reader:
                 consumer.cancel_and_send_acks()
                 while consumer.retired_tags:
                     consumer.channel.cancel_consumer(consumer.retired_tags.pop())
-            last = max([*consumer.held, *(message.tag for message in consumer.channel.deliveries)], default=0)
+            last = max([*consumer.held, consumer.unread.last_tag])
             if last and not by_closing:
                 # One nack for the whole channel preserves the order.
                 consumer.channel.requeue(last, multiple=True)
             # Wait for the close, so that the next channel's messages are requeued behind these.
             self._close_channel(consumer, waits=bool(last) and by_closing and consumer is not self._consumers[-1])
             consumer.held.clear()
-            consumer.channel.deliveries.clear()
+            consumer.unread.clear()
         self.exhausted = True
         return is_intact
 
@@ -230,9 +228,9 @@ class Reader:
 
     @property
     def _unacked_cost(self) -> int:
-        sizes = [message.size for consumer in self._consumers for message in consumer.channel.deliveries]
-        unread = self._budget.estimate_cost(len(sizes), sum(sizes))
-        return unread + sum(self._budget.estimate_cost(len(each.sizes), each.size) for each in self._consumers)
+        count = sum(len(consumer.sizes) + len(consumer.unread) for consumer in self._consumers)
+        size = sum(consumer.size + consumer.unread.size for consumer in self._consumers)
+        return self._budget.estimate_cost(count, size)
 
     def _record_deliveries(self, consumer: ConsumerChannel, came: list[Delivery]) -> None:
         sizes = {message.tag: message.size for message in came}
@@ -308,7 +306,7 @@ class Reader:
         if consumer.is_full:
             # The prefetch is full of messages that the caller has not settled.
             self._stop_consumer(consumer)
-        elif not self._fetch_counts()[0] and not consumer.channel.deliveries:
+        elif not self._fetch_counts()[0] and not consumer.unread:
             # The remaining messages expired or went to other consumers.
             self.left = 0
             self._stop_consumer(consumer)

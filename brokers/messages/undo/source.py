@@ -8,6 +8,7 @@ from typing import Final
 
 from brokers.messages.archive import segments
 from brokers.messages.archive.notes import Doubt, read_doubt
+from brokers.messages.batching import split_into_batches
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
 from brokers.messages.replay.recovery import ledger
@@ -17,7 +18,6 @@ from brokers.messages.replay.spec import Spec
 from brokers.messages.undo.copies import count_damaged_copies, iter_undo_copies
 
 _BATCH: Final = 200
-_BATCH_BYTES: Final = 8 << 20
 
 
 def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterator[SourceMessage]:
@@ -44,21 +44,7 @@ class UndoSource(StoredSource):
         self._skipped = skipped
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
-        batch: list[SourceMessage] = []
-        size = 0
-        skipped = self._skipped.copy()
-        for message in iter_source_messages(self.spec.undo_of or 0, ignores_doubts=self.spec.settles is not None):
-            if skipped[message.digest]:
-                skipped[message.digest] -= 1
-                continue
-            batch.append(message)
-            size += len(message.raw.body)
-            if len(batch) == _BATCH or size >= _BATCH_BYTES:
-                yield batch
-                batch = []
-                size = 0
-        if batch:
-            yield batch
+        return split_into_batches(self._iter_messages(), lambda message: message.raw.size, _BATCH)
 
     def count_damaged(self) -> int:
         return count_damaged_copies(self.spec.undo_of or 0)
@@ -80,3 +66,11 @@ class UndoSource(StoredSource):
 
     def release(self, messages: Sequence[ReplayMessage]) -> None:
         """Do nothing, because nothing was reserved."""
+
+    def _iter_messages(self) -> Iterator[SourceMessage]:
+        skipped = self._skipped.copy()
+        for message in iter_source_messages(self.spec.undo_of or 0, ignores_doubts=self.spec.settles is not None):
+            if skipped[message.digest]:
+                skipped[message.digest] -= 1
+            else:
+                yield message

@@ -10,12 +10,13 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from brokers.core import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages.archive import safety_copies
+from brokers.messages.batching import BATCH_BYTES, split_into_batches
 from brokers.messages.errors import MessagesError
 from brokers.messages.replay.preparing.intake import MessageIntake
 from brokers.messages.replay.recovery import doubt_log, ledger
@@ -103,7 +104,11 @@ class MessageMover:
             while not self._is_finished:
                 self.running.raise_if_stop_requested()
                 self.source.renew_lock()
-                coming, doubts = self._collect_next_batch(), self.gate.doubts
+                # Django's JSON lookups keep their callers' variables until the next garbage collection. The throttle
+                # uses one, so it must not be called from a function that holds messages and then returns.
+                room = self._compute_batch_size()
+                coming = self._collect_next_batch(room)
+                doubts = self.gate.doubts
                 self._wait_for_confirms(beside=self._can_send_next_batch_early(coming))
                 if self.gate.doubts > doubts:
                     # These messages were admitted before the nack, so check them again.
@@ -162,24 +167,31 @@ class MessageMover:
 
     # Reading
 
-    def _collect_next_batch(self) -> list[ReplayMessage]:
-        """Return the next batch of messages to send. The batch is empty if none may be sent yet."""
-        room = self._compute_batch_size()
+    def _collect_next_batch(self, room: int) -> list[ReplayMessage]:
+        """Return up to `room` messages to send next. The batch is empty if none may be sent yet."""
         if not room or (self.source.one_at_a_time and self._batches):
             return []
-        while (len(self._ready) < room or self.source.has_deferred_acks) and not (
-            self._has_reached_any_limit or self.source.exhausted
-        ):
+        while self._should_read_more(room):
             came = self.source.read()
             if not came:
                 break
             is_stopping = self.has_reached_time_limit or self._has_too_many_failures
             for message in came:
                 self.intake.add(message, is_stopping=is_stopping)
+        waiting = islice(self._ready, room)
+        coming = next(split_into_batches(waiting, lambda message: message.source.raw.size, room), [])
         in_flight = [message.source.raw for batch in self._batches for message in batch.messages]
-        coming = [message.source.raw for message in islice(self._ready, room)]
-        room = self._space.count_messages_that_fit(coming, in_flight)
+        room = self._space.count_messages_that_fit([message.source.raw for message in coming], in_flight)
         return [self._ready.popleft() for _ in self._select_sendable_messages(room)]
+
+    def _should_read_more(self, room: int) -> bool:
+        if self._has_reached_any_limit or self.source.exhausted:
+            return False
+        if len(self._ready) >= room and not self.source.has_deferred_acks:
+            return False
+        ready = (message.source for message in self._ready)
+        held = chain(ready, self.intake.arrived.values(), self.intake.redelivered)
+        return sum(message.raw.size for message in held) < BATCH_BYTES
 
     def _select_sendable_messages(self, room: int) -> list[ReplayMessage]:
         """Return the waiting messages that may be sent in the next batch. Raises BrokerError."""

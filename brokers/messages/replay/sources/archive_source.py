@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 
 from django.db.models import F, QuerySet
 
@@ -20,9 +19,9 @@ from brokers.messages.replay.sending.batch import ReplayMessage, SourceMessage
 from brokers.messages.replay.sources.stored_source import StoredSource, build_delivery
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 _BATCH = 500
-_BATCH_BYTES = 32 << 20
 IN_DOUBT = "A replay was interrupted and may have sent this message."
 
 
@@ -50,22 +49,12 @@ class ArchiveSource(StoredSource):
         self._ids = set(attachment.archive_ids)
         # The user has decided about these messages, or they go to no consumer.
         self._ignores_doubts = spec.settles is not None or spec.target.is_put_back
-        self._read_segment = lru_cache(maxsize=2)(segments.read_intact_segment)
         self._damaged: set[int] = set()
         live = Job.objects.filter(source=job.source, state__in=LIVE).values_list("pk", "params__target__is_put_back")
         self._live_job_ids = {pk for pk, is_put_back in live if not is_put_back}
 
     def iter_batches(self) -> Iterator[list[SourceMessage]]:
-        ids: list[int] = []
-        total = 0
-        for pk, size in sorted(self._iter_selected_sizes()):
-            if ids and (len(ids) == _BATCH or total + size > _BATCH_BYTES):
-                yield list(self._load_messages(ids))
-                ids = []
-                total = 0
-            ids.append(pk)
-            total += size
-        if ids:
+        for ids in storage.split_ids_into_batches(sorted(self._iter_selected_sizes()), _BATCH):
             yield list(self._load_messages(ids))
 
     def count_damaged(self) -> int:
@@ -115,7 +104,8 @@ class ArchiveSource(StoredSource):
             _get_rows(ids).update(place=Place.HERE, doubt=doubt, note=note)
 
     def _iter_selected_sizes(self) -> Iterator[tuple[int, int]]:
-        for pk, size, digest, job_id in self._rows.order_by().values_list("pk", "size", "digest", "job").iterator():
+        rows = self._rows.order_by().values_list("pk", storage.CONTENT_SIZE, "digest", "job")
+        for pk, size, digest, job_id in rows.iterator():
             if (self.spec.has_archive_ids and pk not in self._ids) or self._is_concurrent_job(job_id):
                 continue
             if not self._digests or bytes(digest) in self._digests:
@@ -125,21 +115,29 @@ class ArchiveSource(StoredSource):
         """Model instances would take longer to build than their messages take to send."""
         columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt", "note")
         rows = sorted(_get_rows(ids).values_list(*columns, F("expires_ms") - F("archived_ms")))
-        contents = {}
-        for pk, segment, slot, *_ in rows:
-            slots = self._read_segment(segment) if segment else {}
-            if slots is None:
-                self._damaged.add(pk)
-            else:
-                contents[pk] = slots.get(slot)
-        if elsewhere := [pk for pk, content in contents.items() if content is None]:
-            contents |= {row.pk: read_content(row) for row in load_contents(_get_rows(elsewhere))}
+        contents = self._load_contents([row[:3] for row in rows])
         for pk, _, _, redelivered, digest, group_key, code, note, ttl_ms in rows:
             if (content := contents.get(pk)) is None:
                 continue
             doubt = read_doubt(code, note) if (code or note) and not self._ignores_doubts else Doubt.NONE
             delivery = build_delivery(content, redelivered=redelivered)
             yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt, ttl_ms=ttl_ms)
+
+    def _load_contents(self, positions: list[tuple[int, int | None, int]]) -> dict[int, RawMessage | None]:
+        """Return the contents by ID. `positions` has each message's ID, segment and slot."""
+        by_segment: defaultdict[int | None, list[tuple[int, int]]] = defaultdict(list)
+        for pk, segment_id, slot in positions:
+            by_segment[segment_id].append((pk, slot))
+        contents: dict[int, RawMessage | None] = {}
+        for segment_id, members in by_segment.items():
+            slots = segments.read_intact_segment(segment_id) if segment_id else {}
+            if slots is None:
+                self._damaged.update(pk for pk, _ in members)
+            else:
+                contents |= {pk: slots.get(slot) for pk, slot in members}
+        if elsewhere := [pk for pk, content in contents.items() if content is None]:
+            contents |= {row.pk: read_content(row) for row in load_contents(_get_rows(elsewhere))}
+        return contents
 
 
 def _get_rows(ids: Sequence[int]) -> QuerySet[ArchivedMessage]:

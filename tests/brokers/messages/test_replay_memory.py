@@ -1,0 +1,69 @@
+"""A job's memory doesn't grow with the size of its backlog."""
+
+import random
+import tracemalloc
+
+import pika
+import pytest
+
+from brokers.messages.archive import archiving
+from brokers.messages.queues import facts
+from brokers.messages.replay.spec import Target
+from tests.support.messages.dead_letters import Shop, register_test_broker, replay
+
+pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
+
+BACKLOG_BYTES = 120_000_000
+WORK = Target("queue", queue="work")
+
+
+@pytest.fixture
+def shop(any_broker, vhost):
+    made = Shop(any_broker, vhost)
+    yield made
+    made.close()
+
+
+def publish(shop, bodies):
+    for body in bodies:
+        shop.channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2))
+
+
+def iter_backlog(size):
+    filler = random.Random(0).randbytes(size)
+    return (b"%d " % number + filler for number in range(BACKLOG_BYTES // size))
+
+
+def replay_within_limit(broker, vhost, max_bytes=80_000_000, **settings):
+    tracemalloc.start()
+    try:
+        job = replay(broker, vhost, keeps_undo=True, **settings)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert job.state == "done", job.detail
+    assert peak < max_bytes
+    return job
+
+
+@pytest.mark.parametrize("size", [800_000, 4_000_000])
+def test_stored_messages_are_loaded_a_few_at_a_time(any_broker, vhost, shop, size):
+    broker = register_test_broker(any_broker)
+    count = BACKLOG_BYTES // size
+    publish(shop, iter_backlog(size))
+    archiving.archive_messages(broker, vhost, "dead", count, "")
+    job = replay_within_limit(broker, vhost, target=WORK, from_archive=True)
+    assert shop.channel.queue_purge("work").method.message_count == count
+    replay_within_limit(broker, vhost, target=WORK, from_archive=True, undo_of=job.pk)
+    assert shop.count("work") == count
+
+
+def test_large_messages_can_arrive_with_a_prefetch_for_small_ones(any_broker, vhost, shop, monkeypatch):
+    publish(shop, [b"%d " % number for number in range(20)])
+    publish(shop, iter_backlog(4_000_000))
+    # As if the queue had many more small messages.
+    monkeypatch.setattr(facts, "_compute_mean_size", lambda _: 100)
+    replay_within_limit(register_test_broker(any_broker), vhost, max_bytes=110_000_000, target=WORK)
+    numbers = [int(body.partition(b" ")[0]) for body in shop.bodies("work")]
+    assert numbers == [*range(20), *range(30)]
+    assert shop.count("dead") == 0
