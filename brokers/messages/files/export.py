@@ -52,7 +52,7 @@ def export_messages(
     offset: Start = None,
     archive_if_needed: bool = False,
     archive: bool = False,
-    allow_policy: bool = True,
+    allow_policy: bool | None = True,
 ) -> ExportReport:
     """Copy up to `max_count` messages from a queue into the temporary file `spool`.
 

@@ -60,7 +60,7 @@ def peek_queue(
     offset: Start = None,
     *,
     by_whom: str = "",
-    allow_policy: bool = True,
+    allow_policy: bool | None = True,
     each: Callable[[PeekedMessage], None] | None = None,
     job_id: int | None = None,
     is_canceled: Callable[[], bool] | None = None,
@@ -109,7 +109,7 @@ def _peek_locked_queue(
     each: Callable[[PeekedMessage], None] | None,
     is_canceled: Callable[[], bool] | None,
     *,
-    allow_policy: bool,
+    allow_policy: bool | None,
 ) -> PeekReport:
     """Peek at a classic or quorum queue that the caller has already locked.
 
@@ -124,9 +124,7 @@ def _peek_locked_queue(
         ready, consumers = info.facts.ready, info.facts.consumers
         # The delivery counts are read from the messages themselves.
         info = replace(info, facts=replace(info.facts, highest_count=None))
-        info, plan = apply_temporary_policy(
-            hold, *decide_from_info(broker, info, hold.requeued_count, allow_policy=allow_policy)
-        )
+        info, plan = apply_temporary_policy(hold, *decide_from_info(broker, info, allow_policy=allow_policy))
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
         report = PeekReport(info.facts, plan)

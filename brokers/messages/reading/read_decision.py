@@ -1,7 +1,7 @@
 """Decides how a queue can be read. Pages, scripts, jobs, automatic scans and replay outcomes all use `decide_read`.
 
-Callers don't choose a method. A script that didn't allow a policy only rules out raising the delivery limit, and a read
-that nobody requested checks `ReadDecision.is_harmless` or `is_free` first.
+Callers don't choose a method. They pass on a request's `allow_policy`, which `is_raised_limit_allowed` interprets.
+A read that nobody requested checks `ReadDecision.is_harmless` or `is_free` first.
 """
 
 from __future__ import annotations
@@ -40,8 +40,6 @@ logger = logging.getLogger(__name__)
 
 # A read that takes longer checks the queue's policies again before it requeues.
 _TRUSTED_S = 1.0
-# Up to this many messages are read one at a time, to avoid setting a policy on the broker.
-_FEW = 100
 # The management API counts messages with a delay of up to 10 s.
 _COUNTED_AFTER_MS = 15_000
 
@@ -79,8 +77,18 @@ class PeekRefusedError(MessagesError):
         self.needs_policy = needs_policy_consent(facts)
 
 
+def is_raised_limit_allowed(version: str, *, allow_policy: bool | None) -> bool:
+    """Return whether a temporary policy may raise a queue's delivery limit. None means that the request didn't say.
+
+    The default excludes an untested RabbitMQ, where a read under that policy can archive every message.
+    """
+    if allow_policy is None:
+        return get_requeue_rules(version).is_measured
+    return allow_policy
+
+
 def plan_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = True
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return the decision for a preview, which also predicts a change of order. Raises BrokerError."""
     info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
@@ -136,7 +144,9 @@ def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: Pee
         logger.warning("Could not check the delivery limit of %s again: %s", info.record.name, error.detail)
 
 
-def decide_read(broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True) -> ReadDecision:
+def decide_read(
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = True
+) -> ReadDecision:
     """Fetch a queue's details and decide how to read it, without reading a message. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
     before = queue_lock.load_queue_hold(broker, vhost, queue)
@@ -145,27 +155,26 @@ def decide_read(broker: Broker, vhost: str, queue: str, max_count: int, *, allow
     if not get_requeue_rules(info.facts.version).carries_count and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.
         info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
-    decision = decide_from_info(broker, info, before.returned, allow_policy=allow_policy)
+    decision = decide_from_info(broker, info, allow_policy=allow_policy)
     may_be_over = decision.plan.archive_reason is ArchiveReason.OVER_LIMIT
     if may_be_over and facts.is_new_queue_without_sources(broker, vhost, queue):
         info = replace(info, facts=replace(decision.info.facts, sources=()))
-        return decide_from_info(broker, info, before.returned, allow_policy=allow_policy)
+        return decide_from_info(broker, info, allow_policy=allow_policy)
     return decision
 
 
-def decide_from_info(
-    broker: Broker, info: facts.QueueInfo, requeued: int = 0, *, allow_policy: bool = True
-) -> ReadDecision:
+def decide_from_info(broker: Broker, info: facts.QueueInfo, *, allow_policy: bool | None = True) -> ReadDecision:
     """Decide from details that the caller has fetched or updated. Raises BrokerError.
 
-    `requeued` is how far earlier reads went. Without `allow_policy`, a long read can still get a safety queue, because
-    scripts that were written for 1.0 rely on it.
+    If `allow_policy` is false, messages are read one at a time. Those that can't be requeued at all still get a safety
+    queue.
     """
     plan = plan_of(info.facts)
     if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
-        many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, requeued) > _FEW
-        if (many or allow_policy) and facts.can_set_policies(broker):
-            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=allow_policy))
+        wants_policy = allow_policy is not False or plan.method is PeekMethod.ARCHIVE
+        if wants_policy and facts.can_set_policies(broker):
+            may_raise_limit = is_raised_limit_allowed(info.facts.version, allow_policy=allow_policy)
+            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=may_raise_limit))
             plan = plan_of(info.facts)
     return ReadDecision(info, plan)
 

@@ -49,8 +49,12 @@ def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
     return Job.objects.filter(kind=SCAN, source=source).exclude(state=JobState.PAUSED).order_by("-pk")
 
 
-def start_scan(broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, **params: int) -> Job:
+def start_scan(
+    broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, *, allow_policy: bool | None = None, **params: int
+) -> Job:
     """Queue a scan of up to `limit` messages. Raises BusyError if the queue is already being scanned."""
+    if allow_policy is not None:
+        params["allow_policy"] = allow_policy
     return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES), **params)
 
 

@@ -101,6 +101,7 @@ def read_queue(running: RunningJob, broker: Broker, each: Callable[[PeekedMessag
             queue,
             limit,
             by_whom=running.job.by_whom,
+            allow_policy=running.params.get("allow_policy"),
             each=lambda message: run_unless_stopped(each, message),
             is_canceled=is_canceled,
         )

@@ -83,7 +83,10 @@ class _RemoteTransport:
             raise CliError(f"--count must be between 1 and {_MAX_COUNT:,}.")
         queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"
         path = f"/brokers/{self.client.find_broker_id(options.broker)}/queues/{queue}/messages"
-        query = {name: getattr(options, name) for name in ("count", "offset", "reveal", "allow_policy")}
+        query = {name: getattr(options, name) for name in ("count", "offset", "reveal")}
+        if options.allow_policy is not None:
+            # The client omits a parameter that is False.
+            query["allow_policy"] = "true" if options.allow_policy else "false"
         try:
             response = self.client.get(path, **query)
         except ApiError as error:

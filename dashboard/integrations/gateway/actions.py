@@ -141,7 +141,7 @@ def refuse_oversized_get(broker: Broker, vhost: str, queue: str, count: int) -> 
 
 
 def peek_via_gateway(
-    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None
 ) -> PeekReport:
     """Read a queue's first messages and requeue them, for a client of Warren's management API proxy.
 
@@ -166,7 +166,7 @@ def peek_via_gateway(
         raise ActionRefusedError(
             f'{wording.title} {wording.detail} To allow the policy, add "allow_policy": true to the request body.'
         )
-    if plan.method is PeekMethod.ARCHIVE or plan.may_archive_all:
+    if plan.method is PeekMethod.ARCHIVE:
         raise ActionRefusedError(
             f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
             "Move them to the archive on the queue's page in Warren instead."

@@ -116,12 +116,15 @@ class WriteHandler:
         reason = self.request.headers.get(_REVEAL_HEADER, "")
         reader = get_masked_or_unmasked_content_reader(self.actor, self.broker, vhost, queue, reason, messages=count)
         if str(fields.get("ackmode")) in _REQUEUES:
-            allow_policy = fields.get("allow_policy") is True
+            allow_policy = _parse_allow_policy(fields)
             peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count, allow_policy=allow_policy)
             encoding, truncate = str(fields.get("encoding", "auto")), _parse_limit(fields.get("truncate"))
             response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
             collected = describe_collected(self.broker.pk, vhost, queue, PEEK_ADVICE)
-            if warning := f"{peeked.warning} {collected}".strip():
+            archived = (
+                f"Moved to Warren's archive, at their delivery limit: {peeked.archived}." if peeked.archived else ""
+            )
+            if warning := " ".join(filter(None, (peeked.warning, archived, collected))):
                 # RabbitMQ's response format has no place for this.
                 response["Warren-Warning"] = warning.replace("’", "'")
             return response
@@ -166,6 +169,14 @@ def _has_masked_message_header(fields: Mapping[str, Any]) -> bool:
     properties = fields.get("properties")
     headers = properties.get("headers") if isinstance(properties, dict) else None
     return isinstance(headers, dict) and MASKED_HEADER.decode() in headers
+
+
+def _parse_allow_policy(fields: Mapping[str, Any]) -> bool | None:
+    """Raises ActionRefusedError for a value such as the string "false", which must not get the default."""
+    value = fields.get("allow_policy")
+    if value is None or isinstance(value, bool):
+        return value
+    raise ActionRefusedError("Nothing was read: allow_policy must be true or false, without quotes.")
 
 
 def _parse_count(fields: Mapping[str, Any]) -> int:

@@ -21,6 +21,7 @@ from brokers.core.text.queue_links import build_queue_url
 from brokers.core.units.plurals import pluralize
 from brokers.messages.archive import archiving
 from brokers.messages.content.reading import load_content_reader
+from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.filtering import PeekFilter
 from brokers.messages.peek.planning import PeekMethod, PeekPlan, needs_policy_consent
 from brokers.metrics.consumer_states.state import ConsumerState
@@ -199,7 +200,9 @@ def dead_letters(broker: str) -> str:
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
 
-def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500, *, allow_policy: bool = True) -> str:
+def failed_messages(
+    broker: str, vhost: str, queue: str, count: Count = 500, *, allow_policy: bool | None = None
+) -> str:
     """Group the first messages in a dead-letter queue by cause of failure, with an example of each.
 
     The messages are read and then requeued, which marks them as redelivered. In some quorum queues, each read counts
@@ -207,7 +210,9 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500, *, 
     Warren's archive instead of being requeued. The result says whether the read counted toward the limit, and how many
     messages were archived.
 
-    `allow_policy` allows a temporary policy that raises a quorum queue's delivery limit during the read.
+    By default, a temporary policy may raise a quorum queue's delivery limit during the read. `allow_policy=false`
+    forbids that. An untested RabbitMQ requires `allow_policy=true`, which can archive every message. Ask the user
+    before you set it.
     """
     asker = CALLER.get()
     row = asker.get_broker_if_vhost_is_visible(broker, vhost)
@@ -219,8 +224,11 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500, *, 
             return mark_as_untrusted([heading, *_describe_collected_groups(row, vhost, queue), link])
         facts, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit, allow_policy=allow_policy)
         if needs_policy_consent(facts):
-            raise ToolCallError(f"Reading {queue} requires a temporary policy. Repeat the call with allow_policy=true.")
-        if plan.method is PeekMethod.ARCHIVE or plan.may_archive_all:
+            wording = describe_peek(plan, facts, queue)
+            raise ToolCallError(
+                f"{wording.title} {wording.detail} If the user agrees, repeat the call with allow_policy=true."
+            )
+        if plan.method is PeekMethod.ARCHIVE:
             raise ToolCallError(
                 f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
                 f"Ask the user to move them to the archive on {link}"

@@ -40,7 +40,7 @@ from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 
 
 def choose_peek_method(
-    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = None
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return a queue's properties and a plan for how to peek at its messages.
 
@@ -53,7 +53,7 @@ def choose_peek_method(
 
 def require_repeatable_peek(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> None:
     """Call this before peeking again only to fetch one message. Raises RefusedError and ActionRefusedError."""
-    _, plan = choose_peek_method(actor, broker, vhost, queue, max_count)
+    _, plan = choose_peek_method(actor, broker, vhost, queue, max_count, allow_policy=True)
     if plan.may_archive_all:
         raise ActionRefusedError(
             f"Nothing was read, because another peek could archive other messages from {queue}. "
@@ -69,7 +69,7 @@ def peek_at_messages(
     max_count: int,
     offset: Start = None,
     *,
-    allow_policy: bool = True,
+    allow_policy: bool | None = None,
 ) -> PeekReport:
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
@@ -86,7 +86,7 @@ def scan_messages(
     max_count: int,
     which: scanning.PeekFilter,
     *,
-    allow_policy: bool = True,
+    allow_policy: bool | None = None,
 ) -> scanning.Scan:
     """Peek at a queue, and group the messages that match `which` by the cause of their failure.
 
@@ -124,7 +124,7 @@ def export_queue_messages(
     offset: Start = None,
     archive_if_needed: bool = False,
     archive: bool = False,
-    allow_policy: bool,
+    allow_policy: bool | None = None,
 ) -> ExportReport:
     """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
 

@@ -23,7 +23,16 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 
 
-def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int, *, is_archive: bool = False) -> None:
+def start_scan(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    limit: int,
+    *,
+    is_archive: bool = False,
+    allow_policy: bool | None = None,
+) -> None:
     """Start a job that scans a queue, unless one is running. An archive's scan is compared with the archive instead."""
     with _begin_audited_scan_action(actor, "scan", broker, vhost, queue, messages=limit) as done:
         if is_archive:
@@ -32,7 +41,8 @@ def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int,
             return
         try:
             with transaction.atomic():
-                done.hand_over_to_background_job(scanning.start_scan(broker, vhost, queue, limit, actor.who))
+                job = scanning.start_scan(broker, vhost, queue, limit, actor.who, allow_policy=allow_policy)
+                done.hand_over_to_background_job(job)
         except BusyError:
             done.detail = "A peek at this queue was already in progress."
 

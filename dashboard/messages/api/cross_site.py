@@ -12,6 +12,11 @@ def reject_cross_site_request(request: HttpRequest) -> None:
 
     This check is needed because a peek or a reveal has side effects even though it is a GET request.
     """
-    by_session = "Authorization" not in request.headers
-    if by_session and request.headers.get("Sec-Fetch-Site", "none") not in {"none", "same-origin"}:
+    if "Authorization" in request.headers:
+        return
+    site = request.headers.get("Sec-Fetch-Site")
+    if site not in {None, "none", "same-origin"}:
         raise ProblemError(403, "Cross-site requests can't use your browser session. Nothing was read.")
+    # Over plain HTTP, browsers omit that header, but still send a SameSite=Lax cookie when another site navigates here.
+    if site is None and "text/html" in request.headers.get("Accept", ""):
+        raise ProblemError(403, "Your browser didn't report which site opened this URL. Use an API token instead.")

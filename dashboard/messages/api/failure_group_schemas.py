@@ -13,7 +13,7 @@ from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.quantities import Count
 from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
-from dashboard.messages.api.message_schemas import ALLOW_POLICY, ContentDetails, Message
+from dashboard.messages.api.message_schemas import ALLOW_READ_POLICY, ContentDetails, Message
 from dashboard.messages.queries.group_history import HistoryEntry
 from dashboard.messages.queries.group_list import DeadLetterGroupRow, Sort
 from dashboard.messages.queries.selected import MAX_SEARCH
@@ -23,7 +23,9 @@ class StartScan(StrictSchema):
     """Options for a scan."""
 
     count: Count = Field(MAX_MESSAGES, strict=True, ge=1, le=MAX_MESSAGES, description="The most messages to read.")
-    allow_policy: bool = Field(True, strict=True, description=f"{ALLOW_POLICY} If false, such a scan is refused.")
+    allow_policy: bool | None = Field(
+        None, strict=True, description=f"{ALLOW_READ_POLICY} A scan that needs it is otherwise refused."
+    )
 
 
 class StoredScan(Schema):

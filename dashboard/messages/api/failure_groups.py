@@ -17,10 +17,10 @@ from pydantic import Field
 from brokers.core import clock
 from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
 from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.planning import CrashProtection
+from brokers.messages.reading.read_decision import is_raised_limit_allowed
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages
@@ -96,23 +96,33 @@ def start_scan(
         raise Http404("This queue does not exist, or you don't have access to it.")
     if not query.archived:
         _require_policy_consent(request, broker, place, queue, body)
-    acting.start_scan(get_api_actor(request), broker, place, queue, body.count, is_archive=query.archived)
+    acting.start_scan(
+        get_api_actor(request),
+        broker,
+        place,
+        queue,
+        body.count,
+        is_archive=query.archived,
+        allow_policy=body.allow_policy,
+    )
     return Status(202, _serialize_scan_status(request, broker, place, queue, query))
 
 
 def _require_policy_consent(
     request: HttpRequest, broker: Broker, vhost: str, queue: str, body: shapes.StartScan
 ) -> None:
-    """Refuse a scan that needs a policy that isn't allowed. The default doesn't allow one that can empty the queue."""
+    """Refuse a scan that needs a policy that isn't allowed, so that the caller doesn't have to wait for its job."""
     capabilities = load_capabilities(broker)
-    is_tested = capabilities is None or get_requeue_rules(capabilities.version).is_measured
-    if body.allow_policy and (is_tested or "allow_policy" in body.model_fields_set):
+    version = capabilities.version if capabilities else ""
+    if is_raised_limit_allowed(version, allow_policy=body.allow_policy):
         return
-    facts, plan = choose_peek_method(get_api_actor(request), broker, vhost, queue, body.count)
+    facts, plan = choose_peek_method(get_api_actor(request), broker, vhost, queue, body.count, allow_policy=True)
+    if is_raised_limit_allowed(facts.version, allow_policy=body.allow_policy):
+        return
     if plan.may_archive_all:
         wording = describe_peek(plan, facts, queue)
         raise ProblemError(422, f"{wording.title} {wording.detail} {ALLOW_POLICY_HINT}")
-    if plan.guard is CrashProtection.RAISED_LIMIT and not body.allow_policy:
+    if plan.guard is CrashProtection.RAISED_LIMIT:
         raise ProblemError(422, f"Scanning {queue} requires a temporary policy. {ALLOW_POLICY_HINT}")
 
 

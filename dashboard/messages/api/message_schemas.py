@@ -32,6 +32,7 @@ ALLOW_POLICY = (
     "Allow a temporary policy that raises a quorum queue's delivery limit while its messages are read. On an untested "
     "RabbitMQ version, such a peek moves the messages over the limit to the archive."
 )
+ALLOW_READ_POLICY = f"{ALLOW_POLICY} By default, the policy is allowed only on a tested version."
 ALLOW_POLICY_HINT = "To allow the policy, set allow_policy to true."
 TextOrBytes = str | dict[str, str]
 _TEXT = 'Text that is not valid UTF-8 is returned as `{"base64": "…"}`.'
@@ -104,7 +105,9 @@ class LookPlan(Schema):
     method: Literal["return", "offset", "take", "refuse"] = Field(
         description="`take`: the messages can only be archived, because requeuing could destroy them."
     )
-    needs_policy: bool = Field(description="Whether `allow_policy` would change the method from `take` to `return`.")
+    needs_policy: bool = Field(
+        description="Whether `allow_policy=true` would change the method from `take` to `return`."
+    )
     title: str = Field(description="A one-sentence summary.")
     detail: str
     letters: int = Field(description="The number of messages that would be read.")
@@ -133,7 +136,7 @@ class LookQuery(Schema):
 
     count: Count = Field(10, ge=1, le=MAX_PEEK_COUNT, description=f"At most {MAX_PEEK_COUNT:,}.")
     offset: Text = Field("", max_length=40, description="For streams: first, last, an offset or a time (RFC 3339).")
-    allow_policy: bool = Field(False, description=ALLOW_POLICY)
+    allow_policy: bool | None = Field(None, description=ALLOW_READ_POLICY)
 
 
 class PeekQuery(LookQuery, RevealQuery):
@@ -241,7 +244,7 @@ class Chosen(StrictSchema):
 class Discard(Chosen, Confirmable):
     """Archived messages to delete."""
 
-    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled and has space.")
+    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled.")
     safety_copies: bool = Field(
         False, strict=True, description="Delete safety copies instead. Requires `expected_messages` or `confirmation`."
     )

@@ -206,14 +206,17 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     require_permission(rights, Permission.PEEK, broker, queue.vhost)
     back_url = _get_back_url(request, broker, queue.vhost, queue.name)
-    if "confirmed" not in request.POST:
+    is_confirmed = "confirmed" in request.POST
+    if not is_confirmed:
         plan = _fetch_peek_notice_for_scan(rights, broker, queue)
         is_safe = plan.is_safe or (plan.harmless_with_policy and "allow_policy" in request.POST)
         # Scanning an empty queue clears the groups of the previous scan.
         if plan.unasked or plan.shortfall or not (is_safe or (plan.ready == 0 and not plan.must_archive)):
             context = {"broker": broker, "queue": queue, "plan": plan, "back_url": back_url}
             return render(request, "messages/scan_dialog.html", context)
-    acting.start_scan(get_request_actor(request), broker, queue.vhost, queue.name, MAX_MESSAGES)
+    allow_policy = True if is_confirmed else None
+    actor = get_request_actor(request)
+    acting.start_scan(actor, broker, queue.vhost, queue.name, MAX_MESSAGES, allow_policy=allow_policy)
     return redirect(back_url)
 
 

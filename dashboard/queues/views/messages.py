@@ -189,7 +189,8 @@ def _peek_messages(
     Raises RefusedError or ActionRefusedError.
     """
     if queue.detail.type != "stream":
-        return acting.scan_messages(actor, broker, queue.vhost, queue.name, count, which)
+        # The page has described the peek, so the user's click allows its policy.
+        return acting.scan_messages(actor, broker, queue.vhost, queue.name, count, which, allow_policy=True)
     try:
         offset = parse_stream_offset(begin, timezone.get_current_timezone())
     except ValueError as error:

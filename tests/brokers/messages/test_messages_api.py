@@ -149,6 +149,12 @@ def test_cross_site_peek_is_forbidden(shop: Shop, client: Any, here: Broker, vho
     path = f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/messages"
     asked = {"REQUEST_URI": path, "headers": {"Sec-Fetch-Site": "cross-site"}}
     assert client.generic("GET", path, **asked).status_code == 403
+    # Over plain HTTP, a browser doesn't send Sec-Fetch-Site.
+    navigation = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
+    assert client.generic("GET", path, REQUEST_URI=path, headers=navigation).status_code == 403
+    assert not AuditEntry.objects.filter(action="letters.look").exists()
+    typed_url = navigation | {"Sec-Fetch-Site": "none"}
+    assert client.generic("GET", path, REQUEST_URI=path, headers=typed_url).status_code == 200
     assert client.generic("GET", path, REQUEST_URI=path).status_code == 200
 
 

@@ -106,8 +106,8 @@ def test_archiving_requires_an_explicit_option(broker: TestBroker, vhost: str, r
     dead_letter_by_delivery_limit(build_amqp_address(broker, vhost), "quorum")
     for verb in ("look", "export"):
         with pytest.raises(CommandError, match="use --allow-policy"):
-            run(verb, "shop", vhost, "dlq")
-    status, lines, said = run("export", "shop", vhost, "dlq", "--take")
+            run(verb, "shop", vhost, "dlq", "--no-allow-policy")
+    status, lines, said = run("export", "shop", vhost, "dlq", "--take", "--no-allow-policy")
     assert (status, [json.loads(line)["body"] for line in lines.splitlines()]) == (0, ["0", "1", "2"])
     assert said == "Archived 3 of 3 messages in Warren.\n"
     assert ArchivedMessage.objects.count() == 3

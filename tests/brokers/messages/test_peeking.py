@@ -113,7 +113,7 @@ def test_large_peek_requeues_messages_in_order(broker: TestBroker, vhost: str, q
     here = register_test_broker(broker)
     register_queue(here, vhost, "dlq")
     for wanted in (2400, 700, 2500):
-        found = peeking.peek_queue(here, vhost, "dlq", wanted, allow_policy=False)
+        found = peeking.peek_queue(here, vhost, "dlq", wanted)
         assert [one.raw.body for one in found.messages] == bodies[:wanted]
     assert not broker.api("GET", f"policies/{vhost}")
 

@@ -10,7 +10,6 @@ from brokers.messages.models import ArchivedMessage
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.cli.test_remote import warren  # noqa: F401 - a fixture
-from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.integrations.mcp.test_read_tools import Assistant
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
@@ -48,29 +47,20 @@ def test_pages_and_the_api_agree(incident):
     assert incident.count_scanned("dead") == COUNT
 
     url = f"{incident.api_url}/messages?count=100"
-    refusal = client.get(url)
+    refusal = client.get(f"{url}&allow_policy=false")
     assert (refusal.status_code, "set allow_policy to true" in refusal.json()["detail"]) == (422, True)
-    assert client.get(f"{incident.api_url}/messages/plan").json()["needs_policy"]
-    assert signed_in(make_user("viewer", Role.VIEWER)).get(f"{url}&allow_policy=true").status_code == 403
-    peeked = client.get(f"{url}&allow_policy=true").json()
+    assert client.get(f"{incident.api_url}/messages/plan?allow_policy=false").json()["needs_policy"]
+    assert signed_in(make_user("viewer", Role.VIEWER)).get(url).status_code == 403
+    peeked = client.get(url).json()
     assert [message["delivery_count"] for message in peeked["messages"]] == [21] * COUNT
     assert peeked["plan"] == predicted["plan"]
     assert AuditEntry.objects.filter(action="letters.look", outcome="done", who="admin").exists()
     assert_nothing_changed(incident)
 
 
-def test_gateway_and_mcp_name_their_option(incident):
-    gateway = GatewayClient(incident.admin, incident.broker)
-
-    def get(**options):
-        body = {"count": 100, "ackmode": "ack_requeue_true", "encoding": "auto", **options}
-        return gateway.call("POST", f"queues/{incident.vhost}/dead/get", json.dumps(body)).json()
-
-    assert '"allow_policy": true' in get()["reason"]
-    assert len(get(allow_policy=True)) == COUNT
+def test_mcp_replay_names_its_option(incident):
     assistant = Assistant(tokens.create_token(incident.admin, "assistant", assistants_act=True)[0])
     place = {"broker": "shop", "vhost": incident.vhost, "queue": "dead"}
-    assert f"Messages read: {COUNT}" in assistant.ask("failed_messages", **place)
     assert "allow_policy=true" in assistant.ask("replay_messages", **place)
     assert f"{COUNT} would go to work" in assistant.ask("replay_messages", **place, allow_policy=True)
     assert_nothing_changed(incident)
@@ -87,16 +77,12 @@ def test_local_and_remote_commands_name_their_flag(incident, warren, capsys):  #
         return 0, *capsys.readouterr()
 
     place = ("shop", incident.vhost, "dead")
-    peek = ("messages", "peek", *place, "--count", "100")
     dry_run = ("replay", *place, "--to-own-queue", "--dry-run")
-    export = ("messages", "export", *place, "--reveal", "A refund")
-    for run, commands in ((run_locally, (peek, dry_run, export)), (warren, (peek, dry_run))):
-        for command in commands:
-            status, _, error = run(*command)
-            assert (status, "use --allow-policy" in error, "allow_policy" in error) == (1, True, False), error
-            status, output, error = run(*command, "--allow-policy")
-            count = json.loads(output)["examined"] if command is dry_run else len(output.splitlines())
-            assert (status, count) == (0, COUNT), error
+    for run in (run_locally, warren):
+        status, _, error = run(*dry_run)
+        assert (status, "use --allow-policy" in error, "allow_policy" in error) == (1, True, False), error
+        status, output, error = run(*dry_run, "--allow-policy")
+        assert (status, json.loads(output)["examined"]) == (0, COUNT), error
     assert_nothing_changed(incident)
 
 
