@@ -13,6 +13,7 @@ from django.db.models import Q
 
 from brokers.core import clock
 from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.jobs.kinds import list_needed_job_ids
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.uploads import delete_abandoned_uploads
 from brokers.jobs.worker import Worker
@@ -27,12 +28,13 @@ def start_waiting_jobs() -> int:
 def tidy() -> int:
     """Delete old finished jobs and their records, and return the number of jobs deleted.
 
-    Replay jobs that contain messages with an unknown outcome are kept, so that a user can review those messages.
+    Replay jobs that contain messages with an unknown outcome are kept, so that a user can review those messages. So are
+    the jobs that their kind still needs.
     """
     delete_abandoned_uploads()
     ended = Job.objects.exclude(state__in=LIVE).filter(ended_ms__lt=clock.now_ms() - KEEPS_MS)
     settled = Q(counts__in_doubt__isnull=True) | Q(counts__in_doubt=0)
-    return delete_in_batches(ended.filter(settled), at_once=20)
+    return delete_in_batches(ended.filter(settled).exclude(pk__in=list_needed_job_ids()), at_once=20)
 
 
 @worker_shutting_down.connect

@@ -17,7 +17,7 @@ from brokers.messages.scans.archive_index.changes import mark_archive_changed
 
 def register_jobs() -> None:
     """Register the job functions and their cleanup handlers."""
-    kinds.register_job_kind(REPLAY, _run_replay_job)
+    kinds.register_job_kind(REPLAY, _run_replay_job, list_needed_ids=_list_jobs_with_undo_copies)
     kinds.register_job_kind(SCAN, _run_scan_job)
     archive_changed.connect(mark_archive_changed, dispatch_uid="indexing archives")
     job_ended.connect(_expire_unfinished_scan, dispatch_uid="expiring unfinished scans")
@@ -29,6 +29,12 @@ def _run_replay_job(running: RunningJob) -> None:
     from brokers.messages.replay.run import run_replay  # noqa: PLC0415 - see above
 
     run_replay(running)
+
+
+def _list_jobs_with_undo_copies() -> set[int]:
+    from brokers.messages.undo.copies import get_ids_of_jobs_with_copies  # noqa: PLC0415 - see above
+
+    return {row["job_id"] for row in get_ids_of_jobs_with_copies().distinct()}
 
 
 def _run_scan_job(running: RunningJob) -> None:

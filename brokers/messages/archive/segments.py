@@ -60,17 +60,18 @@ def write_segments(
     *,
     job_id: int | None = None,
     expires_ms: int | None = None,
+    required_acks: int | None = None,
 ) -> list[ArchiveSegment]:
-    """Store messages in order, regardless of any size limit. Undo copies have a `job_id` and `expires_ms`."""
+    """Store messages in order, regardless of any size limit. The keyword arguments are for undo copies."""
     if not messages:
         return []
     require_postgresql_flush()
     key = next((key for key in lock_keys(broker_id, vhost, queue) if not key.retired and can_decrypt(key)), None)
     if key is None:
         key = ArchiveKey.objects.create(broker_id=broker_id, vhost=vhost, queue=queue, sealed_key=create_sealed_key())
+    shared = {"key": key, "job_id": job_id, "expires_ms": expires_ms, "required_acks": required_acks}
     return [
-        ArchiveSegment.objects.create(key=key, job_id=job_id, expires_ms=expires_ms, **_seal_slots(key, slots))
-        for slots in _split_into_segments(messages)
+        ArchiveSegment.objects.create(**shared, **_seal_slots(key, slots)) for slots in _split_into_segments(messages)
     ]
 
 

@@ -11,6 +11,7 @@ from brokers.messages.models.archive import (
     ArchiveSettings,
     ArchivedMessage,
     Compaction,
+    DroppedCopies,
     Place,
 )
 from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, GroupEvent, GroupState, ScanBaseline
@@ -30,6 +31,7 @@ __all__ = [
     "ArchivedMessage",
     "Compaction",
     "CopyProblem",
+    "DroppedCopies",
     "FailureGroup",
     "GroupEvent",
     "GroupState",

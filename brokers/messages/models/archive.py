@@ -43,7 +43,6 @@ class ArchiveSettings(models.Model):
     archive_limit_bytes = models.BigIntegerField(default=5 << 30)
     # Null keeps archived messages until a user removes them.
     retention_days = models.PositiveIntegerField(null=True)
-    # An upgrade stores False, because undo keeps message bodies.
     is_undo_enabled = models.BooleanField(default=True)
     undo_limit_bytes = models.BigIntegerField(default=1 << 30)
     # How many archived messages have expired so far.
@@ -76,7 +75,10 @@ class ArchiveSegment(models.Model):
     key = models.ForeignKey(ArchiveKey, on_delete=models.CASCADE, related_name="segments", db_index=False)
     # Set only for undo copies, which have no `ArchivedMessage` rows.
     job_id = models.BigIntegerField(null=True)
+    # Undo copies have no expiry while they await an answer. See `brokers.messages.undo.copies`.
     expires_ms = models.BigIntegerField(null=True)
+    # For the undo copies of sent messages: how many of the job's first messages must be acked to cover them all.
+    required_acks = models.BigIntegerField(null=True)
     # The messages that have not been erased, and their size before and after compression.
     count = models.PositiveIntegerField()
     content_bytes = models.BigIntegerField()
@@ -91,7 +93,20 @@ class ArchiveSegment(models.Model):
             models.Index(fields=["job_id"], condition=models.Q(job_id__isnull=False), name="segment_job"),
             models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="segment_expiry"),
             models.Index(fields=["key", "count"], condition=models.Q(is_damaged=True), name="segment_damage"),
+            # To reach a late column in the table, SQLite would read each segment's content.
+            models.Index(
+                fields=["expires_ms", "job_id", "required_acks", "stored_bytes"],
+                condition=models.Q(required_acks__isnull=False),
+                name="segment_acks",
+            ),
         ]
+
+
+class DroppedCopies(models.Model):
+    """How many of a job's undo copies were dropped early. A running job would overwrite this in its own counts."""
+
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+")
+    count = models.BigIntegerField(default=0)
 
 
 class ArchivedMessage(models.Model):

@@ -24,7 +24,7 @@ from brokers.messages.scans.index import load_index
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.stories import Matches, Stories
 from brokers.messages.undo.attempts import iter_scanned_failures, load_failure_ids, read_replay_key
-from brokers.messages.undo.copies import KEPT_MS, count_damaged_copies, iter_undo_copies
+from brokers.messages.undo.copies import KEPT_MS, count_damaged_copies, get_ids_of_jobs_with_copies, iter_undo_copies
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.libraries.failures import hash_body_id
 
@@ -42,9 +42,10 @@ class _Attempts:
         # Replay keys, and the IDs that stand in for them if a library drops headers.
         self._keys: set[bytes] = set()
         self._add_story([_match(scan, {digest}) for scan in scans if scan.queue == queue], digest)
-        # The next hourly cleanup deletes the undo copies that have just expired.
+        # A job whose copies were used can still link two attempts.
         is_recent = ~Q(ended_ms__lt=clock.now_ms() - KEPT_MS - clock.DAY_MS)
         has_copies = Q(pk__in=get_safety_copies().values("job")) | Q(pk__in=ReplayEdit.objects.values("job"))
+        has_copies |= Q(pk__in=get_ids_of_jobs_with_copies())
         jobs = list(replays.filter(is_recent | has_copies))
         failure_ids = {job: load_failure_ids(job.pk) for job in jobs if job.params["queue"] == queue}
         known = 0

@@ -24,7 +24,14 @@ from django.db.models import SET_NULL, Sum
 from brokers.core import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive.storage import get_messages_with_content
-from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, ArchiveSettings, LedgerBatch
+from brokers.messages.models import (
+    ArchivedMessage,
+    ArchiveKey,
+    ArchiveSegment,
+    ArchiveSettings,
+    DroppedCopies,
+    LedgerBatch,
+)
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
@@ -49,7 +56,7 @@ from dashboard.install.rollback_guard import drop_rollback_guard
 
 _ALIAS = "salvage"
 # These only describe the stored messages, so losing them needs no flag.
-_OPTIONAL: tuple[Any, ...] = (Job, LedgerBatch, ArchiveSettings)
+_OPTIONAL: tuple[Any, ...] = (Job, LedgerBatch, DroppedCopies, ArchiveSettings)
 # Each model comes after the models that it refers to.
 _SALVAGED: tuple[Any, ...] = (
     *(Broker, Team, *access_items.MODELS.values(), Authenticator, CodeAttempts, Identity, RolledBackAccess),

@@ -11,7 +11,7 @@ from django.db.models import Max, QuerySet, Sum
 from brokers.core import clock
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.messages.archive.damage import find_damage, repair_segments
-from brokers.messages.models import ArchiveSegment, LedgerBatch
+from brokers.messages.models import ArchiveSegment, DroppedCopies, LedgerBatch
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from dashboard.accounts.models import AuditEntry
@@ -26,7 +26,7 @@ class UndoMerge:
     """Create this before the rows are replaced from `source`.
 
     - `kept_segments`: the current database's segments that stay.
-    - `outdated_jobs`: the incoming jobs whose copies were since erased, used or added to.
+    - `outdated_jobs`: the incoming jobs whose copies were since erased, used, dropped or added to.
     - `erased_jobs` and `erased_incoming_jobs`: the jobs in each database whose copies a user erased.
     - `erased_edits`: the incoming jobs whose edited message a user erased.
     """
@@ -53,6 +53,7 @@ class UndoMerge:
         self._missing_jobs = [_load_job(*owner) for owner in owners if owner[0] not in self._incoming_ids]
         if not is_damaged:
             self._missing_jobs += self._list_missing_follow_ups(source, {owner[0] for owner in owners})
+        self._dropped = {pk: count for pk, count in DroppedCopies.objects.values_list("job", "count") if pk in newer}
         self._ledgers = SetAsideRows(LedgerBatch, "job_id", [job.pk for job in self._missing_jobs])
 
     def insert_missing_jobs(self, broker_ids: Mapping[int, int]) -> Mapping[int, int]:
@@ -68,6 +69,8 @@ class UndoMerge:
         Job.objects.bulk_create(self._missing_jobs)
         advance_sequences([Job], connection)
         self._ledgers.insert(job_id=build_mapping_sql("job_id", job_ids))
+        for pk in self._dropped.keys() & job_ids.keys():
+            DroppedCopies.objects.update_or_create(job_id=job_ids[pk], defaults={"count": self._dropped[pk]})
         return job_ids
 
     def _find_jobs_with_newer_copies(self, source: str, *, is_damaged: bool) -> set[int]:
@@ -101,8 +104,9 @@ def _get_follow_ups(using: str) -> QuerySet[Job]:
 
 
 def _measure_uses(using: str) -> Counter[int]:
-    """Return a number for each job that grows as other jobs use its copies, or users erase some."""
+    """Return a number for each job that grows as its copies are used, erased or dropped."""
     uses = Counter({job.pk: job.counts["erased"] for job in Job.objects.using(using).filter(counts__has_key="erased")})
+    uses.update(dict(DroppedCopies.objects.using(using).values_list("job", "count")))
     for job in _get_follow_ups(using):
         uses[job.params["undo_of"]] += 1 + job.ledger.count()
     return uses

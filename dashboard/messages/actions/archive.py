@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from django.db.models import Count, Q, QuerySet, Sum
+from django.db.models import Count, Max, Q, QuerySet, Sum
 
 from brokers.core.large_tables import match_unindexed
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.archive import archiving, safety_copies, storage
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
-from brokers.messages.undo.availability import UndoOffer, check_undo, has_undo_space
+from brokers.messages.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
+from brokers.messages.undo.eviction import UndoSpace
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
@@ -56,16 +57,23 @@ class Deletion:
 
 
 def _check_deletion_undo(broker: Broker, selection: ArchiveSelection) -> UndoOffer:
-    """A request waits for this deletion, so it keeps copies only if all of them fit."""
+    """A request waits for this deletion, so it can't pause when the space runs out."""
     if selection.is_copies:
         return UndoOffer.SKIPPED
     offer = check_undo()
     if not offer.keeps_copies:
         return offer
-    sizes = selection.find_messages(broker).aggregate(
-        bodies=Sum("size", default=0), properties=Sum("properties_size", default=0)
+    size = _estimate_undo_size(selection.find_messages(broker))
+    return offer if size <= UndoSpace().measure_obtainable(size) else UndoOffer.FULL
+
+
+def _estimate_undo_size(rows: QuerySet[ArchivedMessage]) -> float:
+    """The copies compress like their segments in the archive, but each needs its full size until it is written."""
+    sizes = rows.aggregate(total=Sum(storage.CONTENT_SIZE, default=0), largest=Max(storage.CONTENT_SIZE, default=0))
+    segments = ArchiveSegment.objects.filter(pk__in=rows.values("segment")).aggregate(
+        stored=Sum("stored_bytes", default=1), content=Sum("content_bytes", default=1)
     )
-    return offer if has_undo_space(sum(sizes.values())) else UndoOffer.FULL
+    return float((sizes["total"] - sizes["largest"]) * segments["stored"] / segments["content"] + sizes["largest"])
 
 
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
@@ -87,6 +95,11 @@ def delete_archived_messages(
     ) as done:
         ids = tuple(rows.values_list("pk", flat=True))
         undo = _check_deletion_undo(broker, selection)
+        if keep_undo and undo is UndoOffer.FULL:
+            shortage = UndoSpace().describe_shortage(_estimate_undo_size(rows))
+            raise ActionRefusedError(
+                f"Nothing was deleted, because there is no space for the undo copies. {shortage} {DELETE_WITHOUT_UNDO}"
+            )
         allowance = require_confirmation(actor, _build_preview(broker, selection, len(ids), undo), consent)
         done.add_details(**allowance.to_audit_log_details())
         confirmed = replace(selection, ids=ids).find_messages(broker)

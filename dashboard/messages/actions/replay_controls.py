@@ -116,7 +116,8 @@ def disable_replay_protection(actor: Actor, job: Job) -> None:
 
 def disable_undo(actor: Actor, job: Job) -> None:
     """Let a paused job continue without new undo copies. Raises RefusedError and ActionRefusedError."""
-    _change_stopped_replay(actor, "letters.disable_undo", job, "undo setting", {"keeps_undo": False})
+    params = {"keeps_undo": False, "keeps_unanswered": False}
+    _change_stopped_replay(actor, "letters.disable_undo", job, "undo setting", params)
 
 
 def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, params: Mapping[str, object]) -> None:

@@ -45,4 +45,7 @@ class StorageForm(Form):
         "Keeps replayed and deleted messages for 7 days, including their bodies. "
         "If you disable this, existing originals stay until they expire.",
     )
-    undo_limit_bytes = _SizeLimit("Undo size limit", "If the originals won't fit, you are warned before a job starts.")
+    undo_limit_bytes = _SizeLimit(
+        "Undo size limit",
+        "At the limit, the oldest originals of replayed and acked messages are dropped. If there are none, jobs pause.",
+    )

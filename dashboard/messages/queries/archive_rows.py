@@ -162,7 +162,8 @@ class ArchiveListing:
         segments = ArchiveSegment.objects.filter(job_id__isnull=False, **scope)
         jobs = Job.objects.filter(pk__in=segments.values("job_id")).only("state", "params").in_bulk()
         per_job = segments.values_list("key__broker", "key__vhost", "key__queue", "job_id").order_by("-job_id")
-        for broker_id, vhost, name, job_id, count, expires_ms in per_job.annotate(Sum("count"), Min("expires_ms")):
+        totals = per_job.annotate(Sum("count"), Min("expires_ms"), unanswered=Count("pk", filter=Q(expires_ms=None)))
+        for broker_id, vhost, name, job_id, count, expires_ms, unanswered in totals:
             queue = broker_id, vhost, name
             if not self._can_see(queue):
                 continue
@@ -170,6 +171,8 @@ class ArchiveListing:
             row = self._create_row(queue)
             row.counts_by_reason[_describe_undo_copies(job)] = count
             row.add_expiry(expires_ms)
+            if unanswered:
+                row.kept_until = "answered on the job’s page"
             row.job_id = job.pk if job else None
             if job and not job.is_live and self._may(Permission.REPLAY, row):
                 row.put_back_url = reverse("pages:undo_put_back", args=[job_id])
@@ -210,7 +213,7 @@ def _describe_undo_copies(job: Job | None) -> str:
         return "Kept for undo."
     spec = parse_replay_spec(job.params)
     if spec.target.is_put_back:
-        return "Not put back yet. Kept for undo."
+        return "Already put back. Kept for undo."
     if spec.target.requires_publishing or spec.settles is not None:
         return "Already sent. Kept for undo."
     return "Deleted. Kept for undo."

@@ -18,6 +18,7 @@ from brokers.messages.replay.sending import mover
 from brokers.messages.replay.sending.batch_publisher import BatchPublisher
 from brokers.messages.replay.sources.queue_source import QueueSource
 from brokers.messages.replay.spec import Target
+from brokers.messages.undo import writer
 from brokers.messages.undo.copies import iter_undo_copies
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import start_undo_put_back
@@ -111,13 +112,14 @@ def test_interrupted_put_back_sends_no_copy_twice(here, vhost, shop):
     assert list_copies(deletion) == []
 
 
-def test_job_pauses_before_it_removes_a_message_that_it_cannot_keep(here, vhost, shop):
+def test_job_pauses_before_it_removes_a_message_that_it_cannot_keep(here, vhost, shop, monkeypatch):
+    monkeypatch.setattr(writer, "WAIT_FOR_ACKS_S", 0)
     bodies = sorted(random.Random(number).randbytes(2000) for number in range(30))
     shop.dead_letter(bodies)
     update_settings(undo_limit_bytes=30_000)
     job = replay(here, vhost, keeps_undo=True)
     assert (job.state, job.counts["in_doubt"]) == ("paused", 0)
-    assert "no space to keep more originals" in job.detail
+    assert "no space for more undo copies" in job.detail
     assert 10 < shop.count("work") == len(list_copies(job)) == 30 - shop.count("dead")
     assert measure_undo_space().used_bytes <= 30_000
     update_settings(undo_limit_bytes=1 << 20)

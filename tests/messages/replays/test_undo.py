@@ -101,12 +101,12 @@ def test_replay_again_sends_once_and_erase_covers_the_follow_up(watched_broker, 
 def test_promise_of_undo_is_not_broken_silently(watched_broker, vhost, shop, admin):
     shop.dead_letter(BODIES)
     dialog = open_replay_dialog(admin, watched_broker, vhost)
-    update_settings(undo_limit_bytes=1)
+    update_settings(is_undo_enabled=False)
     dialog = dialog.submit(do="start")
-    assert "no space to keep the originals. Message storage settings" in dialog.text
+    assert "Undo is disabled. Enable undo" in dialog.text
     assert not Job.objects.exists()
 
-    update_settings(undo_limit_bytes=1 << 20)
+    update_settings(is_undo_enabled=True)
     dialog.submit().submit(do="start")
     update_settings(is_undo_enabled=False)
     paused = open_job(admin, run_job())

@@ -10,6 +10,7 @@ from itertools import compress
 
 from django.db.models import F
 
+from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.notes import ArchiveNote, Doubt
 from brokers.messages.archive.space import require_archive_space
@@ -41,7 +42,10 @@ def move_within_database(running: RunningJob, broker: Broker, source: StoredSour
         del batch[total - move.count :]
         while batch:
             running.raise_if_stop_requested()
-            count = move.undo.count_messages_that_fit([message.raw for message in batch], ())
+            count = move.undo.count_copies_that_fit([message.raw.size for message in batch])
+            if not count:
+                clock.sleep(0.1)  # acks may still free up undo space
+                continue
             move.commit_batch(batch[:count])
             move.save_counts()
             del batch[:count]
@@ -51,7 +55,7 @@ class _DatabaseMove:
     def __init__(self, running: RunningJob, broker: Broker, source: StoredSource, total: int) -> None:
         spec = source.spec
         self.count = ledger.count_outcomes(running.job.pk).total()
-        self.undo = UndoWriter(running.job, spec)
+        self.undo = UndoWriter(running, spec)
         self._running = running
         self._broker = broker
         self._source = source

@@ -68,7 +68,7 @@ class MessageMover:
         reading: Connection,
         throttle: Throttle,
         undo: UndoWriter,
-        space: SpaceLimit,
+        space: SpaceLimit | None,
         saved: Callable[[], None],
         store_copies: Callable[[list[tuple[Delivery, str]]], None],
     ) -> None:
@@ -180,9 +180,14 @@ class MessageMover:
                 self.intake.add(message, is_stopping=is_stopping)
         waiting = islice(self._ready, room)
         coming = next(split_into_batches(waiting, lambda message: message.source.raw.size, room), [])
-        in_flight = [message.source.raw for batch in self._batches for message in batch.messages]
-        room = self._space.count_messages_that_fit([message.source.raw for message in coming], in_flight)
+        room = self._count_messages_that_fit(coming)
         return [self._ready.popleft() for _ in self._select_sendable_messages(room)]
+
+    def _count_messages_that_fit(self, coming: list[ReplayMessage]) -> int:
+        in_flight = [message for batch in self._batches for message in batch.messages]
+        if self._space is not None:
+            coming = coming[: self._space.count_messages_that_fit(_list_originals(coming), _list_originals(in_flight))]
+        return self._undo.count_messages_that_fit(coming, in_flight)
 
     def _should_read_more(self, room: int) -> bool:
         if self._has_reached_any_limit or self.source.exhausted:
@@ -276,7 +281,7 @@ class MessageMover:
             following.undo_segments = self._undo.write_copies(following.list_originals(MessageOutcome.DELETED))
             self._undo.write_copies([incoming.raw for incoming in arrived.values()])
             for batch in done:
-                self._undo.write_copies(batch.list_originals(MessageOutcome.SENT))
+                self._undo.write_sent_copies(batch)
                 self.source.record_outcomes(batch)
                 ledger.save_batch_outcomes(self._job_id, batch.number, batch.outcomes)
             if arrived:
@@ -350,3 +355,7 @@ class MessageMover:
             self._undo.discard_copies(batch.undo_segments)
             ledger.delete_logged_batch(self._job_id, batch.number)
         self.source.keep_messages([message.source for message in batch.messages], NOT_SENT)
+
+
+def _list_originals(messages: list[ReplayMessage]) -> list[Delivery]:
+    return [message.source.raw for message in messages]

@@ -11,7 +11,7 @@ from brokers.core.text import formats
 from brokers.jobs.models import Job
 from brokers.messages.replay.spec import HOLD_NONE, parse_replay_spec
 from brokers.messages.undo.availability import UndoOffer
-from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.undo.copies import count_dropped_copies, summarize_undo_copies
 from brokers.messages.undo.erasure import count_copies, list_follow_up_jobs
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission, Rights, Role
@@ -26,17 +26,25 @@ class UndoNotice:
 
     @property
     def is_routine(self) -> bool:
-        return self.offer is UndoOffer.AVAILABLE
+        return not self.offer.needs_administrator and self.offer.keeps_copies
 
 
 @dataclass(frozen=True, slots=True)
 class UndoCard:
+    """`count` includes the `unanswered` copies, which don't expire, but not the `dropped` ones."""
+
     count: int
+    unanswered: int
+    dropped: int
     expires_at: dt.datetime | None
     follow_ups: list[Replay]
     replay_url: str
     may_erase: bool
     is_erased: bool
+
+    @property
+    def expiring(self) -> int:
+        return self.count - self.unanswered
 
 
 def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | None:
@@ -47,18 +55,22 @@ def build_undo_notice(rights: Rights, offer: UndoOffer | None) -> UndoNotice | N
 
 
 def build_undo_card(rights: Rights, replay: Replay, zone: dt.tzinfo) -> UndoCard | None:
-    """Return None unless the job is a finished replay or deletion that handled messages."""
+    """Return None unless the job has ended, and has copies or is a replay or deletion that handled messages."""
     job = replay.job
     target = replay.spec.target
-    if job.is_live or job.broker_id is None or target.is_archive or target.is_put_back:
+    if job.is_live or job.broker_id is None or target.is_archive:
         return None
     copies = summarize_undo_copies(job.pk)
+    if target.is_put_back and not copies.count:
+        return None
     if not copies.count and not any(map(replay.get_message_count, ("sent", "deleted", "in_doubt", "safety_copies"))):
         return None
     follow_up_ids = [other.pk for other in list_follow_up_jobs(job)]
     is_erased = _was_erased(job) and not count_copies([job.pk, *follow_up_ids]).total
     return UndoCard(
         copies.count,
+        copies.unanswered,
+        count_dropped_copies(job.pk),
         formats.to_datetime(copies.expires_ms, zone) if copies.expires_ms else None,
         load_replays(rights, follow_up_ids),
         reverse("pages:replay_selection", args=[job.broker_id], query=_build_replay_params(replay)),
@@ -89,7 +101,7 @@ def _build_replay_params(replay: Replay) -> dict[str, str]:
     spec = replay.spec
     target = spec.target
     params = {"vhost": spec.vhost, "name": spec.queue, "undo_of": str(replay.job.pk)}
-    if not target.requires_publishing or replay.hides_target or replay.target is None or spec.is_edited:
+    if not target.is_for_consumers or replay.hides_target or replay.target is None or spec.is_edited:
         return params
     options = {
         "to": target.kind,
