@@ -184,6 +184,9 @@ class ArchiveMerge:
         if self._had_plain_text:
             # The text is still in the unused parts of the database's files.
             update_settings(compaction=Compaction.DUE)
+        if not self._settings.is_undo_enabled:
+            # Otherwise, a backup from before that choice would make Warren store message bodies again.
+            update_settings(is_undo_enabled=False)
         if self._had_messages:
             _keep_longer_retention(self._settings.retention_days)
         return KeptMessages(

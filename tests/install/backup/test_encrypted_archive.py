@@ -11,7 +11,7 @@ from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
-from brokers.messages.archive.segments import delete_segments
+from brokers.messages.archive.segments import delete_segments, write_segments
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive.upkeep import merge_small_segments
 from brokers.messages.auto_scans.collecting.schedule import list_available_queues
@@ -20,6 +20,10 @@ from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment,
 from brokers.messages.replay.attachment import Attachment, save_attachment
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.spec import Edit
+from brokers.messages.replay.watch.state import Watch, serialize_watch
+from brokers.messages.undo.copies import count_dropped_copies, list_jobs_with_unanswered_copies
+from brokers.messages.undo.eviction import UndoSpace
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
@@ -121,6 +125,39 @@ def test_the_database_that_used_more_copies_has_the_right_ones(shop, backup, emp
         run("restore", backup)
         run("restore", tmp_path / "newer", "--replace")
         assert not read_stored()
+
+
+@on_both_engines
+def test_unanswered_copies_survive_a_restore(shop, backup) -> None:
+    store_undo(shop, "in the backup", "first")
+    ArchiveSegment.objects.update(expires_ms=None)
+    run("backup", backup)
+    store_undo(shop, "later", "second")
+    ArchiveSegment.objects.update(expires_ms=None)
+    run("restore", backup, "--replace")
+    jobs = Job.objects.filter(pk__in=list_jobs_with_unanswered_copies())
+    assert sorted(job.title for job in jobs) == ["in the backup", "later"]
+
+
+@on_both_engines
+def test_restore_keeps_the_newer_copies_of_a_job_that_dropped_some(shop, backup) -> None:
+    job = store_undo(shop, "replay", "acked 1", "acked 2")
+    run("backup", backup)
+    Job.objects.update(progress=serialize_watch(Watch(acked=2)))
+    ArchiveSegment.objects.update(required_acks=2)
+    update_settings(undo_limit_bytes=1)
+    UndoSpace().evict(1)
+    write_segments(shop.pk, "/", "dead", [RawMessage(b"", b"", b"", b"not acked")], job_id=job.pk)
+    run("restore", backup, "--replace")
+    assert read_stored() == [("shop", "replay", "not acked")]
+    assert count_dropped_copies(job.pk) == 2
+
+
+def test_restore_does_not_enable_undo(shop, backup) -> None:
+    run("backup", backup)
+    update_settings(is_undo_enabled=False)
+    run("restore", backup, "--replace")
+    assert not load_settings().is_undo_enabled
 
 
 def test_used_copies_return_if_their_new_place_is_damaged(shop, backup) -> None:

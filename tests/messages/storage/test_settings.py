@@ -15,7 +15,7 @@ from brokers.messages.models import Place
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from tests.shell.api.conftest import make_api_client
-from tests.support.builders import make_broker, make_user
+from tests.support.builders import make_user
 from tests.support.messages.archive import archive_bodies, archive_like_1_1, list_segment_bodies
 from tests.support.warren.pages import signed_in
 
@@ -92,11 +92,28 @@ def test_expiry_is_audited_and_spares_safety_copies_and_messages_being_sent(shop
     ]
 
 
+def migrate_and_check_undo():
+    migration = import_module("brokers.messages.migrations.0040_enable_undo")
+    migration.enable_undo_unless_an_administrator_disabled_it(apps, SimpleNamespace(connection=connection))
+    return space.load_settings().is_undo_enabled
+
+
 @pytest.mark.django_db
-def test_only_an_upgrade_disables_undo():
-    migrate = import_module("brokers.messages.migrations.0028_undo_opt_in").disable_undo_in_existing_installation
-    migrate(apps, SimpleNamespace(connection=connection))
-    assert space.load_settings().is_undo_enabled
-    make_broker("shop")
-    migrate(apps, SimpleNamespace(connection=connection))
-    assert not space.load_settings().is_undo_enabled
+def test_upgrade_enables_undo_unless_an_administrator_disabled_it():
+    api = make_api_client(make_user("root", Role.ADMINISTRATOR))
+    AuditEntry.objects.get_or_create(pk=1)
+    space.update_settings(is_undo_enabled=False)
+    # The page saves every field, also the unchanged ones.
+    signed_in(api.user).post(PAGE, FORM)
+    assert (space.load_settings().undo_limit_bytes, space.load_settings().is_undo_enabled) == (100 << 20, False)
+    assert migrate_and_check_undo()
+
+    assert api.status(API, "PATCH", {"undo_enabled": False, "expected_messages": 0}) == 200
+    assert not migrate_and_check_undo()
+
+
+@pytest.mark.django_db
+def test_upgrade_leaves_undo_disabled_if_the_audit_log_was_pruned():
+    AuditEntry.objects.create(pk=500)
+    space.update_settings(is_undo_enabled=False)
+    assert not migrate_and_check_undo()
