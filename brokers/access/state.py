@@ -87,6 +87,12 @@ def fetch_permission_rows(api: Management) -> tuple[PermissionRow, ...]:
     return _fetch_resource(api, ["permissions"], tuple[PermissionRow, ...])
 
 
+def fetch_user_permissions(api: Management, user: str, vhost: str) -> tuple[PermissionRow | None, tuple[TopicRow, ...]]:
+    """Fetch a user's permissions and topic permissions. Requires the administrator tag. Raises BrokerError."""
+    row = _fetch_resource_or_none(api, ["permissions", vhost, user], PermissionRow)
+    return row, _fetch_resource_or_none(api, ["topic-permissions", vhost, user], tuple[TopicRow, ...]) or ()
+
+
 def fetch_record(client: Client, key: Key) -> Value | None:
     """Fetch one user, vhost, permission or limit, or return None if it doesn't exist.
 

@@ -5,7 +5,8 @@ TAP_PREFIX = "warren.tap."
 TAP_CONNECTION_NAME = "Warren: tap"
 TAP_CONSUMER_TAG = "warren-tap"
 OWN_QUEUE_PREFIXES = ("warren.safety.", "warren.probe.", "warren.load.", "warren.usage.", TAP_PREFIX)
-# A fanout exchange that is bound to one queue, so that a replay reaches that queue with any routing key.
+# A fanout exchange that is bound to one queue, so that a replay reaches that queue with any routing key. A private
+# binding key on an application's exchange has the same name.
 REPLAY_EXCHANGE_PREFIX = "warren.replay."
 
 
@@ -19,3 +20,7 @@ def is_tap_object(name: str) -> bool:
 
 def is_replay_exchange(name: str) -> bool:
     return name.startswith(REPLAY_EXCHANGE_PREFIX)
+
+
+def is_private_key(key: str) -> bool:
+    return key.startswith(REPLAY_EXCHANGE_PREFIX)

@@ -323,8 +323,8 @@ def _record_job_outcome(job: Job, **_: Any) -> None:
         _record_outcome(
             job.audit_id, ActionOutcome.UNKNOWN if job.progress.get("outcome_unknown") else outcome, job.detail
         )
-        if job.kind == REPLAY and (exchanges := load_state(job.progress).declared_exchanges):
-            _add_details(job.audit_id, {"declared_exchanges": exchanges})
+        if job.kind == REPLAY and (declared := load_state(job.progress).declared_objects):
+            _add_details(job.audit_id, declared)
 
 
 def _add_details(entry_id: int, details: Mapping[str, Any]) -> None:

@@ -10,12 +10,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.messages.content.death_history import DEATH, DEATHS, restore_death_header
+from brokers.messages.identity import COUNT_HEADERS
 from brokers.messages.replay.preparing.outgoing import DROPPED_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers, find_message_origin
+from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, FAILED_IN, build_origin_headers, find_message_origin
 from brokers.rabbitmq.versions import parse_major_minor_version
 
 _MIB: Final = 1 << 20
@@ -44,6 +45,9 @@ class PublishRules:
         release = parse_major_minor_version(self.version)
         return (128 if release and release < (4, 0) else 16) * _MIB
 
+    def accepts_user(self, user_id: bytes) -> bool:
+        return self.impersonates or user_id == self.username.encode()
+
 
 @dataclass(frozen=True, slots=True)
 class CheckedProperties:
@@ -53,9 +57,11 @@ class CheckedProperties:
     refusal: str = ""
 
 
-def check_message(message: RawMessage, rules: PublishRules, frame_max: int) -> CheckedProperties:
+def check_message(
+    message: RawMessage, rules: PublishRules, frame_max: int, *, keeps_deaths: bool = False
+) -> CheckedProperties:
     """Run `check_properties`, and check that the result fits in one AMQP frame."""
-    checked = check_properties(message, rules)
+    checked = check_properties(message, rules, keeps_deaths=keeps_deaths)
     max_size = frame_max - HEADER_OVERHEAD
     if checked.refusal or len(checked.properties) <= max_size:
         return checked
@@ -65,10 +71,11 @@ def check_message(message: RawMessage, rules: PublishRules, frame_max: int) -> C
     return CheckedProperties(properties, refusal if len(properties) > max_size else "")
 
 
-def check_properties(message: RawMessage, rules: PublishRules) -> CheckedProperties:
+def check_properties(message: RawMessage, rules: PublishRules, *, keeps_deaths: bool = False) -> CheckedProperties:
     """Validate a message's properties and remove those that must not be published.
 
-    - RabbitMQ's dead-letter headers are removed. The x-death entries are kept in the x-warren-deaths header.
+    - RabbitMQ's dead-letter headers are removed. The x-death entries are kept in the x-warren-deaths header. With
+      `keeps_deaths`, only the delivery counts are removed.
     - The CC and BCC headers are removed from dead-lettered messages, because the queues they route to already have a
       copy.
     - `user_id` is removed if it differs from the publishing user and impersonation is not allowed.
@@ -97,12 +104,13 @@ def check_properties(message: RawMessage, rules: PublishRules) -> CheckedPropert
             return CheckedProperties(properties, "The expiration exceeds RabbitMQ's limit of ten years.")
         if decoded.delivery_mode not in {None, 1, 2} and parse_major_minor_version(rules.version) < (4, 0):
             return CheckedProperties(properties, f"The delivery_mode must be 1 or 2, not {decoded.delivery_mode}.")
-        foreign = decoded.user_id is not None and decoded.user_id != rules.username.encode()
-        drop = frozenset({"user_id"}) if foreign and not rules.impersonates else frozenset()
-        died = any(name in DROPPED_HEADERS and name not in _COPIES for name, _ in headers)
-        if not drop and not died and all(name != _OFFSET for name, _ in headers):
+        is_foreign = decoded.user_id is not None and not rules.accepts_user(decoded.user_id)
+        drop = frozenset({"user_id"}) if is_foreign else frozenset()
+        names = {name for name, _ in headers}
+        died = not keeps_deaths and not names.isdisjoint(DEATH_HEADERS)
+        dropped = (DROPPED_HEADERS if died else COUNT_HEADERS) | {_OFFSET}
+        if not drop and names.isdisjoint(dropped):
             return CheckedProperties(properties)
-        dropped = (DROPPED_HEADERS if died else frozenset()) | {_OFFSET}
         history = _build_death_history_header(properties) if died else {}
         return CheckedProperties(edit_properties(properties, drop=drop, drop_headers=dropped, set_headers=history))
     except CodecError as error:

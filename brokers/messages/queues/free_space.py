@@ -35,14 +35,14 @@ def get_limits_that_drop_messages(queue: Queue) -> dict[str, int]:
     """Return the length limits at which a queue drops or dead-letters messages, keyed by name."""
     if get_limits_that_reject_messages(queue) and not uses_reject_publish_dlx(queue):
         return {}
-    return _get_length_limits(queue)
+    return get_length_limits(queue)
 
 
 def get_limits_that_reject_messages(queue: Queue) -> dict[str, int]:
     """Return the length limits at which a queue rejects new messages, keyed by name."""
     if _get_effective_setting(queue, "overflow") not in _REJECTING.get(queue.type or "classic", ()):
         return {}
-    return _get_length_limits(queue)
+    return get_length_limits(queue)
 
 
 def uses_reject_publish_dlx(queue: Queue) -> bool:
@@ -59,7 +59,7 @@ def has_dead_letter_exchange(queue: Queue) -> bool:
     return _get_effective_setting(queue, "dead-letter-exchange") is not None
 
 
-def _get_length_limits(queue: Queue) -> dict[str, int]:
+def get_length_limits(queue: Queue) -> dict[str, int]:
     return {name: most for name in _COUNTED if isinstance(most := _get_effective_setting(queue, name), int)}
 
 

@@ -8,7 +8,6 @@ from enum import StrEnum
 from brokers.core.text import formats
 from brokers.core.text.formats import format_count
 from brokers.jobs.models import ACTIVE, Job, JobState
-from brokers.messages.replay.preview.dry_run_report import RiskCode
 from brokers.messages.replay.result_warnings import describe_risks, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
@@ -53,8 +52,6 @@ class ReplayResult:
     headline: str
     detail: str = ""
     warnings: tuple[str, ...] = ()
-    # Scripts get a success, but a page must not show one.
-    is_doubtful: bool = False
 
     @property
     def summary(self) -> str:
@@ -62,7 +59,7 @@ class ReplayResult:
 
     @property
     def tone(self) -> str:
-        return "warning" if self.is_doubtful else _TONES.get(self.outcome, "notice")
+        return _TONES.get(self.outcome, "notice")
 
     @property
     def has_failures(self) -> bool:
@@ -76,9 +73,6 @@ class ReplayResult:
 def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
     result = _describe_with_warnings(job, spec)
     risks = load_state(job.progress).risks
-    if result.outcome is Outcome.SUCCEEDED and RiskCode.RETRIES_REFUSED in risks:
-        headline = f"{format_count(job.counts.get('sent', 0))} sent and acked, result unknown"
-        result = replace(result, headline=headline, detail="", is_doubtful=True)
     return replace(result, warnings=(*describe_risks(risks), *result.warnings))
 
 

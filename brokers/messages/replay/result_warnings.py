@@ -16,13 +16,11 @@ _POSSIBLE_LOSS = (
     "dead letters in a crash. Check the application for unprocessed messages. To prevent this, use a quorum "
     "dead-letter queue or at-least-once dead-lettering."
 )
-RETRIES_UNKNOWN = "Whether the consumers may publish retries to Warren’s replay exchange is unknown."
+RETRIES_UNKNOWN = (
+    "Warren couldn’t check whether the consumers may publish retries to the route that it used. The replay’s page asks "
+    "whether they retry."
+)
 _RISKS: dict[str, str] = {
-    RiskCode.RETRIES_REFUSED: (
-        "A consumer’s user lacks the write permission on Warren’s replay exchange. If it published retries there, "
-        "RabbitMQ refused them, which Warren can’t see. If the application’s log shows ACCESS_REFUSED, use Replay "
-        "again. Its preview names the user and the permission to add."
-    ),
     RiskCode.RETRIES_UNKNOWN: RETRIES_UNKNOWN,
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",
     RiskCode.AMQP10: LOST_FIELDS,

@@ -29,7 +29,7 @@ from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import edit_state, load_state, report_stall
 from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result, describe_test_batch
 from brokers.messages.replay.watch.state import load_watch
-from brokers.messages.undo.writer import UndoUnavailableError
+from brokers.messages.undo.answers import release_answered_copies
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
 from brokers.registry.connections import get_amqp_address
@@ -55,7 +55,11 @@ def run_replay(running: RunningJob) -> None:
         raise ReplayError(BROKER_REMOVED)
     with durable_commits():
         kind = ArchiveReplayAttempt if spec.from_archive else QueueReplayAttempt
-        _replay_with_retries(running, kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate)))
+        attempt = kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate))
+        _replay_with_retries(running, attempt)
+    if load_state(running.progress).unanswered_queues:
+        # Someone may have answered during the job.
+        release_answered_copies()
 
 
 class _Backoff:
@@ -95,7 +99,9 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
                 break
             was_interrupted = False
             backoff.reset()
-        except (UndoUnavailableError, ReplayPausedError) as error:
+        except ReplayPausedError as error:
+            if one_pass.spec.is_synchronous:
+                raise
             running.pause(error.detail)
         except ForbiddenError as error:
             # A retry would be denied too.

@@ -14,10 +14,11 @@ HOLD_AFTER = 3
 HOLD_NONE = 1_000_000
 # A replay with `pause_on_failures` pauses when this share of its recent messages has failed again.
 FAILURE_PERCENT = 20
-# The `max_backlog` of replays that are started on a page.
 DEFAULT_BACKLOG = 500
 
 HeaderAction = Literal["reset", "remove"]
+# Whether a queue's consumer retries by publishing to the exchange that it received.
+RetryAnswer = Literal["yes", "no"]
 
 
 class Target(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -136,7 +137,7 @@ class UnconfirmedMessages(msgspec.Struct, frozen=True):
 
 
 class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The parameters of a replay.
+    """The parameters of a replay. The defaults are what a stored job omits. A request's are in `ReplayRequest`.
 
     - `rate` is the speed limit in messages per second.
     - `canary` is the number of messages to send as a test before asking the user whether to continue.
@@ -165,14 +166,17 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     pause_on_failures: bool = False
     # Whether the dry run and the outcome's peeks may raise a delivery limit. The job itself always may.
     allow_policy: bool = False
-    # The most replayed messages that may be waiting in a target queue.
+    # The most replayed messages that may be waiting for a target's consumers. If set, the replay also sends only what
+    # the target can hold.
     max_backlog: int | None = None
-    # The protection doesn't apply to a target without consumers, because the messages are only being moved.
-    fills_idle_target: bool = False
+    # Keyed by target queue. These override the saved answers.
+    retry_answers: Mapping[str, RetryAnswer] = {}
     # Keyed by path. See `header_edits`.
     header_edits: Mapping[str, HeaderAction] = {}
     # The job keeps an undo copy of each message that it removes, and pauses if it can't.
     keeps_undo: bool = False
+    # Without `keeps_undo`, a put back still keeps the copies that await an answer. See `undo.copies`.
+    keeps_unanswered: bool = True
     # Read this job's undo copies. `from_archive` is then set too, because the queue is not read.
     undo_of: int | None = None
     # Leave the undo copies whose message has failed again.
@@ -186,6 +190,12 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     def uses_queue(self) -> bool:
         """Whether the job locks the queue on the broker, to read it or to put messages back."""
         return not self.from_archive or (self.target.is_put_back and self.target.requires_publishing)
+
+    @property
+    def may_keep_copies(self) -> bool:
+        """Whether the job keeps undo copies of at least some messages."""
+        is_put_back_in_queue = self.target.is_put_back and self.target.requires_publishing
+        return self.keeps_undo or (is_put_back_in_queue and self.keeps_unanswered)
 
     @property
     def source_name(self) -> str:

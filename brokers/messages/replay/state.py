@@ -35,8 +35,12 @@ class ReplayState(msgspec.Struct):
     blocked_batches: list[int] = msgspec.field(default_factory=list, name="blocked_pages")
     # How many unselected messages an archive job had to archive at their delivery limit.
     archived_at_limit: int = msgspec.field(default=0, name="at_limit")
-    # The exchanges that the replay declared to keep routing keys.
+    # The exchanges and private keys that the replay declared.
     declared_exchanges: list[str] = []
+    declared_bindings: list[str] = []
+    # The target queues whose consumers could lose a retry, and those for which that is unknown.
+    refused_queues: list[str] = []
+    unanswered_queues: list[str] = []
     # The `RiskCode` of each risk that applied to the messages.
     risks: list[str] = []
 
@@ -50,6 +54,12 @@ class ReplayState(msgspec.Struct):
     # Why the replay isn't sending right now, for display.
     stall_reason: str = msgspec.field(default="", name="waits_for")
     is_waiting_for_consumers: bool = msgspec.field(default=False, name="waits_for_consumers")
+
+    @property
+    def declared_objects(self) -> dict[str, list[str]]:
+        """What the replay added to the broker, for the audit log."""
+        declared = {"declared_exchanges": self.declared_exchanges, "declared_bindings": self.declared_bindings}
+        return {kind: names for kind, names in declared.items() if names}
 
 
 def load_state(progress: Mapping[str, Any]) -> ReplayState:

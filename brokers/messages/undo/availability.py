@@ -48,7 +48,9 @@ class UndoOffer(Enum):
 
 PAGE_TEXTS: Final = {
     UndoOffer.AVAILABLE.value: f"Originals are kept for {KEPT_DAYS} days.",
-    UndoOffer.PARTIAL.value: f"Originals are kept for {KEPT_DAYS} days. If space runs out, acked ones go earlier.",
+    UndoOffer.PARTIAL.value: (
+        f"Originals are kept for {KEPT_DAYS} days. If the undo space runs out, acked ones are dropped earlier."
+    ),
     UndoOffer.LOW_SPACE.value: (
         "The originals may not all fit in the archive. If space runs out, the job pauses until you decide."
     ),

@@ -13,8 +13,8 @@ from typing import Final
 
 from brokers.rabbitmq.amqp.fields import Field, Table, find_field
 
-# The headers in which a broker records a message's history. Never republish them. RabbitMQ 3.10 trusts them, so it may
-# drop the message as part of a cycle, and a malformed header crashes the queue.
+# The headers in which a broker records a message's history. Never republish them before RabbitMQ 4, which trusts them.
+# It may drop the message as part of a cycle, and a malformed header crashes the queue.
 DEATH_HEADERS: Final = frozenset(
     {
         b"x-death",
@@ -31,8 +31,10 @@ DEATH_HEADERS: Final = frozenset(
 DEATH: Final = b"x-death"
 # The x-death entries from before each republish, newest first.
 DEATHS: Final = b"x-warren-deaths"
-# `reason:queue`. It keeps a message in its failure group after it is put back, which removes x-death.
+# `reason:queue`. It keeps a message in its failure group if it is put back without x-death.
 FAILED_IN: Final = b"x-warren-failed-in"
+# The `user_id` of a message that was put back by another user.
+FIRST_USER: Final = b"x-warren-user-id"
 # The original exchange and routing key of a message whose next x-death header will show other ones.
 FIRST_EXCHANGE: Final = b"x-warren-exchange"
 FIRST_KEY: Final = b"x-warren-routing-key"

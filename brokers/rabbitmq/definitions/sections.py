@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from brokers.rabbitmq.operations.operation import LONGEST_NAME
-from brokers.rabbitmq.own_queues import is_own_queue, is_replay_exchange, is_tap_object
+from brokers.rabbitmq.own_queues import is_own_queue, is_private_key, is_replay_exchange, is_tap_object
 from brokers.rabbitmq.policies.vhost import is_temporary_policy
 
 Record = dict[str, Any]
@@ -208,5 +208,6 @@ def is_own_object(section: Section, record: Record) -> bool:
     if section is EXCHANGES:
         return is_replay_exchange(name) or is_tap_object(name)
     if section is BINDINGS:
-        return is_replay_exchange(str(record.get("source"))) or is_own_queue(str(record.get("destination")))
+        is_for_replays = is_replay_exchange(str(record.get("source"))) or is_private_key(str(record.get("routing_key")))
+        return is_for_replays or is_own_queue(str(record.get("destination")))
     return (section is QUEUES and is_own_queue(name)) or (section is POLICIES and is_temporary_policy(name))

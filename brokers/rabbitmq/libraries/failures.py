@@ -42,6 +42,7 @@ from brokers.rabbitmq.libraries.traces import complete_failure
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
 
 _NO_FAILURE: Final = Failure()
+_REPLAY_PREFIX: Final = REPLAY_EXCHANGE_PREFIX.encode()
 _ERROR_HEADERS: Final = (catalog.EXCEPTION_HEADERS, catalog.MESSAGE_HEADERS, catalog.TRACE_HEADERS)
 _ANY_ERROR_HEADER: Final = frozenset(name for names in _ERROR_HEADERS for name in names)
 
@@ -80,7 +81,7 @@ def find_origin(message: Message, *, with_history: bool = True) -> Origin | None
     This is a guess for display. A replay also checks the headers against the topology.
     """
     origin = _choose_origin(message, with_history=with_history)
-    return origin and restore_original_exchange(origin, message)
+    return origin and restore_original_route(origin, message)
 
 
 def find_library_record(message: Message) -> Origin | None:
@@ -93,14 +94,20 @@ def find_library_record(message: Message) -> Origin | None:
     return replace(records[0], queue=next((record.queue for record in records if record.queue), ""))
 
 
-def restore_original_exchange(origin: Origin, message: Message) -> Origin:
-    """Replace the name of a replay exchange with the exchange that it stood in for."""
-    if not origin.exchange.startswith(REPLAY_EXCHANGE_PREFIX.encode()):
+def restore_original_route(origin: Origin, message: Message) -> Origin:
+    """Replace a replay's own exchange or private key with the one that it stood in for."""
+    if not is_replay_route(origin):
         return origin
     exchange = message.get_bytes(FIRST_EXCHANGE)
-    if 0 < len(exchange) < 256 and message.get_bytes(FIRST_KEY) == origin.routing_key:
-        return replace(origin, exchange=exchange)
+    key = message.get_bytes(FIRST_KEY)
+    is_related = exchange == origin.exchange or key == origin.routing_key
+    if is_related and 0 < len(exchange) < 256 and len(key) < 256:
+        return replace(origin, exchange=exchange, routing_keys=(key,))
     return origin
+
+
+def is_replay_route(origin: Origin) -> bool:
+    return origin.exchange.startswith(_REPLAY_PREFIX) or origin.routing_key.startswith(_REPLAY_PREFIX)
 
 
 def _choose_origin(message: Message, *, with_history: bool) -> Origin | None:

@@ -10,7 +10,7 @@ import base64
 from typing import Any, Final
 
 from brokers.rabbitmq.amqp.properties import edit_properties
-from brokers.rabbitmq.dead_letters.deaths import FIRST_EXCHANGE, Origin
+from brokers.rabbitmq.dead_letters.deaths import FIRST_EXCHANGE, FIRST_KEY, Origin
 from brokers.rabbitmq.libraries.base import (
     Failure,
     Library,
@@ -23,7 +23,7 @@ from brokers.rabbitmq.libraries.base import (
 )
 from brokers.rabbitmq.libraries.json_properties import build_properties
 from brokers.rabbitmq.libraries.times import parse_time
-from brokers.rabbitmq.own_queues import is_replay_exchange
+from brokers.rabbitmq.own_queues import is_private_key, is_replay_exchange
 
 _HEADER: Final = b"retry_info"
 
@@ -79,6 +79,8 @@ def _read_origin(message: Message) -> Origin | None:
         exchange = get_text(headers, FIRST_EXCHANGE.decode())
     keys = death.get("routing-keys")
     key = keys[0] if isinstance(keys, list) and keys else None
+    if isinstance(key, str) and is_private_key(key):
+        key = get_text(headers, FIRST_KEY.decode())
     origin = build_queue_origin(get_text(death, "queue"))
     if not (origin and exchange and isinstance(key, str)):
         return origin

@@ -25,7 +25,7 @@ PER_PAGE = 50
 MAX_COUNTED = 1_000
 _MAX_CHOICES = 5_000
 HIDDEN_PLACE = "a vhost that you can’t access"
-_PLACE = ("to", "to_broker_id", "to_vhost", "declared_exchanges")
+_PLACE = ("to", "to_broker_id", "to_vhost", "declared_exchanges", "declared_bindings")
 # An entry without an outcome is in progress for this long, or while its job runs. After that it was interrupted.
 UNDER_WAY_FOR = timedelta(minutes=2)
 RUNNING = "running"

@@ -5,18 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
+from urllib.parse import urlencode
 
 import msgspec
 
 from brokers.core import clock
 from brokers.core.text.wording import format_truncated_list
+from brokers.detection.clients.reading import load_definitions
 from brokers.messages.delivery_limit.interrupted_reads import describe_stranded_messages
 from brokers.messages.models import PolicyCopy, QueueHold
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Policy
-from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX, is_own_queue, is_replay_exchange, is_tap_object
+from brokers.rabbitmq.own_queues import (
+    REPLAY_EXCHANGE_PREFIX,
+    is_own_queue,
+    is_private_key,
+    is_replay_exchange,
+    is_tap_object,
+)
 from brokers.rabbitmq.policies.copies import is_policy_copy, parse_single_queue
 from brokers.rabbitmq.policies.vhost import is_temporary_policy
 from brokers.registry.connections import get_http_clients
@@ -47,6 +55,16 @@ class OwnObject:
     is_in_use: bool = False
     # The queue, if this policy removes a queue's delivery limit.
     unlimited_queue: str = ""
+    # A binding's exchange and queue. Its name is its key.
+    source: str = ""
+    destination: str = ""
+
+    @property
+    def removal_url_query(self) -> str:
+        if self.kind != "binding":
+            return urlencode({"vhost": self.vhost, "name": self.name})
+        ends = {"source": self.source, "destination": self.destination}
+        return urlencode({"vhost": self.vhost, **ends, "routing_key": self.name})
 
     def __str__(self) -> str:
         # Anyone who can declare a queue chooses these names, and they can reach a terminal.
@@ -70,14 +88,14 @@ def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObject
     reason = "Polling is paused." if broker.paused else "The broker is unavailable."
     if is_reachable and not broker.paused:
         try:
-            objects = sorted(_fetch_from_broker(broker, describer))
+            objects = sorted([*_fetch_from_broker(broker, describer), *_list_private_keys(broker)])
         except (BrokerError, DecryptionError) as error:
             reason = str(error)
         else:
             closed = sorted(name for name, detail in vhosts.items() if detail.readable is False)
             names = format_truncated_list(closed[:3], len(closed))
             return OwnObjects(objects, f"Vhosts that Warren has no permission to check: {names}." if closed else "")
-    objects = []
+    objects = list(_list_private_keys(broker))
     for detail in vhosts.values():
         objects += describer.describe_policies(detail.policies or ())
     named = broker.objects_seen.filter(kind__in=(Kind.QUEUE, Kind.EXCHANGE), name__startswith=_PREFIX, gone_ms=None)
@@ -85,6 +103,15 @@ def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObject
         objects += describer.describe(vhost, kind, name)
     caveat = f"{reason} This list is from the last poll, and may not show recent changes."
     return OwnObjects(sorted(objects), caveat, is_current=False)
+
+
+def _list_private_keys(broker: Broker) -> Iterator[OwnObject]:
+    """Listing bindings is expensive, so these are always from the last poll."""
+    for vhost, state in load_definitions(broker).items():
+        for exchange, _, queue, key, _ in state.bindings or ():
+            if is_private_key(key):
+                purpose = f"Routes replayed messages from {exchange} to {queue} alone."
+                yield OwnObject(vhost, "binding", key, purpose, source=exchange, destination=queue)
 
 
 def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObject]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
+from argparse import ArgumentParser, BooleanOptionalAction
 from collections.abc import Callable
 from typing import Final
 
@@ -105,8 +105,9 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
         reading.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
         reading.add_argument(
             "--allow-policy",
-            action="store_true",
-            help=f"{_ALLOW_POLICY} while reading; on an untested RabbitMQ, messages over the limit are then archived",
+            action=BooleanOptionalAction,
+            help=f"{_ALLOW_POLICY} while reading (default: on, except on an untested RabbitMQ, where messages over "
+            "the limit are then archived)",
         )
         reading.add_argument(
             "--take",
@@ -167,7 +168,12 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("queue", help="the queue's name")
     target = parser.add_mutually_exclusive_group()
     target.add_argument(
-        "--to-own-queue", action="store_true", help="send each message only to the queue it was dead-lettered from"
+        "--to-own-queue", action="store_true", help="send each message only to the queue in which it failed (default)"
+    )
+    target.add_argument(
+        "--to-original-exchange",
+        action="store_true",
+        help="publish each message to its original exchange, so that every matching queue receives it again",
     )
     target.add_argument("--to-queue", metavar="NAME", help="send all messages to this queue")
     target.add_argument("--to-exchange", metavar="NAME", help="send all messages to this exchange")
@@ -175,8 +181,15 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--no-undo", action="store_true", help="keep no undo copies of the replayed messages")
     parser.add_argument(
         "--keep-routing-key",
-        action="store_true",
-        help="with --to-own-queue or --to-queue, deliver the original routing key instead of the queue's name",
+        action=BooleanOptionalAction,
+        help="if the target is a queue, deliver the original routing key (default: yes)",
+    )
+    parser.add_argument(
+        "--doesnt-retry",
+        action="append",
+        default=[],
+        metavar="QUEUE",
+        help="save that this queue's consumer doesn't retry through the exchange that it received (repeatable)",
     )
     for flag, description in (
         ("--reset-header", "set this numeric header to 0; a.b is a field of a table header"),
@@ -192,12 +205,18 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--often", action="store_true", help="include messages that were already replayed 3 or more times"
     )
-    parser.add_argument("--pause-on-failures", action="store_true", help="pause if too many messages fail again")
     parser.add_argument(
+        "--pause-on-failures", action=BooleanOptionalAction, help="pause if too many messages fail again (default: yes)"
+    )
+    backlog = parser.add_mutually_exclusive_group()
+    backlog.add_argument(
         "--max-backlog",
         type=build_int_type(positive=True),
         metavar="N",
-        help="keep at most N replayed messages waiting in a target queue",
+        help="keep at most N replayed messages waiting for a target's consumers (default: 500)",
+    )
+    backlog.add_argument(
+        "--no-max-backlog", action="store_true", help="send regardless of the target's consumers, TTL and expiry"
     )
     parser.add_argument(
         "--wait",
@@ -205,13 +224,18 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
         metavar="SECONDS",
         help="after sending, wait this long for consumers to process the messages, and exit with 1 unless they did",
     )
-    parser.add_argument("--allow-policy", action="store_true", help=f"{_ALLOW_POLICY} for the dry run and the outcome")
+    parser.add_argument(
+        "--allow-policy",
+        action=BooleanOptionalAction,
+        help=f"{_ALLOW_POLICY} for the dry run and the outcome (default: yes)",
+    )
     parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
     parser.add_argument(
         "--confirmation",
         default="",
         metavar="TOKEN",
-        help="the token from a dry run; replays at most the messages it counted, even if a target queue is full",
+        help="the token from a dry run; replays at most the messages it counted, "
+        "and with --no-max-backlog, even if a target queue is full",
     )
     parser.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
 

@@ -20,11 +20,16 @@ _FIELDS: Final = (
     "to_queue",
     "to_exchange",
     "to_own_queue",
+    "to_original_exchange",
     "key",
     "to_vhost",
     "first",
     "rate",
     "often",
+    "keep_routing_key",
+    "pause_on_failures",
+    "max_backlog",
+    "allow_policy",
 )
 _FINISHED: Final = frozenset({"done", "failed", "cancelled"})
 _REPORT_EVERY_S: Final = 10.0
@@ -106,18 +111,16 @@ def _print_dry_run(report: Json, *, compact: bool) -> int:
 
 
 def _build_request_fields(options: Namespace) -> Json:
-    fields = {name: getattr(options, name) for name in _FIELDS}
-    # Older servers reject these fields.
-    if options.pause_on_failures or options.max_backlog is not None:
-        fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
+    """Leave out the options that weren't given, so that the request's defaults apply."""
+    fields = {name: value for name in _FIELDS if (value := getattr(options, name)) is not None}
+    if options.no_max_backlog:
+        fields["max_backlog"] = None
     if options.from_archive:
         fields["inbox"] = True
-    if options.allow_policy:
-        fields["allow_policy"] = True
     if options.no_undo:
         fields["keep_undo"] = False
-    if options.keep_routing_key:
-        fields["keep_routing_key"] = True
+    if options.doesnt_retry:
+        fields["doesnt_retry"] = options.doesnt_retry
     if header_edits := _collect_header_edits(options):
         fields["header_edits"] = header_edits
     return fields
@@ -152,7 +155,7 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
         yield f"{stay['count']:,} would stay: {stay['reason']}"
     for twice in report["duplicates"]:
         count = format_message_count(twice["count"])
-        yield f"{twice['queue']} would get {count} a second time. To avoid that, use --to-own-queue."
+        yield f"{twice['queue']} would get {count} a second time. To avoid that, omit the target."
     if report["lost_if_rejected"]:
         yield f"Messages that are rejected again will be lost: {report['lost_if_rejected']}"
     yield from report["full"]
@@ -165,12 +168,12 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
 
 
 def _describe_message_changes(report: Json) -> Iterator[str]:
-    """Older servers don't report these fields. Text from messages is quoted, which escapes control characters."""
+    """Text from messages is quoted, which escapes control characters."""
     for change in report.get("changes", ()):
         if change["part"] == "routing_key":
             example = f" ({change['before']!r} → {change['after']!r})" if change["after"] else ""
             count = format_message_count(change["count"])
-            yield f"{count} would get a different routing key{example}. See --keep-routing-key."
+            yield f"{count} would get a different routing key{example}.."
     for header in report.get("kept_headers", ()):
         if header["is_retry_counter"]:
             yield f"The header {header['name']!r} seems to be a retry counter. To reset it, use --reset-header."

@@ -29,7 +29,7 @@ from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mar
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import HeaderChoice, ReplayRequest
+from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, ReplayRequest
 from dashboard.messages.queries.collected import count_collected
 from dashboard.operations.actions import operations
 
@@ -66,18 +66,21 @@ def replay_messages(
     group: str = "",
     confirm: str = "",
     *,
-    keep_routing_key: bool = False,
-    allow_policy: bool = False,
+    keep_routing_key: bool = DEFAULTS.keep_routing_key,
+    pause_on_failures: bool = DEFAULTS.pause_on_failures,
+    max_backlog: int | None = DEFAULTS.max_backlog,
+    allow_policy: bool = DEFAULTS.allow_policy,
     header_edits: dict[str, HeaderChoice] | None = None,
+    doesnt_retry: list[str] | None = None,
 ) -> str:
     """Replay a dead-letter queue's messages to the queues that dead-lettered them.
 
     To replay only one failure group, set `group` to a group key returned by the `failed_messages` tool.
     If Warren collects the queue, its collected messages are replayed.
 
-    Set `keep_routing_key` (recommended) to deliver the original routing key instead of the queue's name.
     `header_edits` maps header names to "reset" (to 0), "remove", or "keep" (ignore the queue's saved edit).
-    Set `allow_policy` (recommended) to let the preview and the outcome raise a queue's delivery limit while they read.
+    `doesnt_retry` lists the queues whose consumers don't retry through the exchange that they received. Set it only if
+    the user says so. The other options protect the application. Turn them off only if the user asks for that.
 
     Call this tool without `confirm` first: it sends nothing and returns a preview and a code. Ask the user, and repeat
     the call with that code only if they agree.
@@ -87,11 +90,13 @@ def replay_messages(
     request = ReplayRequest(
         vhost,
         queue,
-        to_own_queue=True,
         from_archive=bool(count_collected(row.pk, vhost, queue)),
         select=chosen,
         allow_policy=allow_policy,
         keep_routing_key=keep_routing_key,
+        pause_on_failures=pause_on_failures,
+        max_backlog=max_backlog,
+        retry_answers=dict.fromkeys(doesnt_retry or (), "no"),
         header_edits=header_edits or {},
     )
     with _convert_to_tool_call_error(asker, row):
@@ -132,7 +137,7 @@ def replay_messages(
 def _describe_message_changes(report: DryRun) -> Iterator[str]:
     for change in report.changes:
         if change.part == "routing_key":
-            yield f"- {change.count} would get the queue's name as their routing key. See `keep_routing_key`."
+            yield f"- {change.count} would get a different routing key. See `keep_routing_key`."
     for header in report.kept_headers:
         if header.is_retry_counter:
             yield f"- {header.count} would keep the likely retry counter {header.name}. See `header_edits`."

@@ -33,6 +33,7 @@ from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collect
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
 _LOOK_S = 0.2
+_FOR_PAGES = frozenset({"risks", "retry_questions"})
 
 
 class Command(LocalFlowCommand):
@@ -46,7 +47,7 @@ class Command(LocalFlowCommand):
         preview = preview_replay(broker, request, report)
         token = issue_confirmation_token(actor, preview)
         return {
-            **{name: value for name, value in msgspec.to_builtins(report).items() if name != "risks"},
+            **{name: value for name, value in msgspec.to_builtins(report).items() if name not in _FOR_PAGES},
             "warnings": report.warnings,
             "redelivery_warning": preview.warning,
             "undo": preview.undo,
@@ -112,8 +113,8 @@ def _describe_collected(broker: Broker, request: ReplayRequest) -> str:
 def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequest]:
     broker = get_broker_by_name(options.broker)
     to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
-    fields = {name: value for name, value in fields.items() if name != "inbox"}
-    fields["allow_policy"] = options.allow_policy
+    fields = {name: value for name, value in fields.items() if name not in {"inbox", "doesnt_retry"}}
+    fields["retry_answers"] = dict.fromkeys(options.doesnt_retry, "no")
     return broker, ReplayRequest(**fields, from_archive=options.from_archive, to_broker=to_broker)
 
 

@@ -104,8 +104,12 @@ def _restore_for_consumer(message: RawMessage, spec: Spec) -> RawMessage:
 def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done: AuditedAction) -> Address:
     if request.to_exchange:
         return request.to_exchange.encode(), (request.key or "").encode()
+
+    def record_declaration(kind: str, name: str) -> None:
+        done.add_details(**{f"declared_{kind}": [name]})
+
     try:
-        return set_up_route(broker, request.job_spec, message, lambda name: done.add_details(declared_exchanges=[name]))
+        return set_up_route(broker, request.job_spec, message, record_declaration)
     except ReplayError as error:
         raise ActionRefusedError(error.detail) from error
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
+from typing import Final
 
 from django.db import transaction
 from django.db.models import QuerySet
@@ -16,7 +17,7 @@ from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.preview.dry_run_report import DAMAGED
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import start_replay
-from brokers.messages.replay.spec import Spec, Target, parse_replay_spec
+from brokers.messages.replay.spec import DEFAULT_BACKLOG, Spec, Target, parse_replay_spec
 from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.registry.models import Broker
@@ -24,6 +25,9 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.erase import convert_errors
 from dashboard.messages.actions.synchronous_jobs import run_job_for_request
+
+# By default, *Put back* leaves the originals whose message has already come back.
+SKIPS_RETURNED: Final = True
 
 
 def start_put_back(
@@ -56,7 +60,7 @@ def put_back_and_wait(actor: Actor, broker: Broker, vhost: str, queue: str, mess
     return count
 
 
-def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = False) -> Job:
+def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = SKIPS_RETURNED) -> Job:
     """Start returning a job's undo copies to where they came from. Raises ActionRefusedError and BusyError."""
     original = parse_replay_spec(job.params)
     with _audit_put_back(actor, job.broker, original.vhost, original.queue) as done:
@@ -78,6 +82,7 @@ def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = False)
             from_archive=True,
             undo_of=job.pk,
             skips_returned=skips_returned,
+            max_backlog=DEFAULT_BACKLOG if target.requires_publishing else None,
         )
         with transaction.atomic():
             started = start_replay(broker, spec, actor.who)
@@ -103,7 +108,7 @@ def choose_put_back_target(job: Job) -> Target:
         spec = parse_replay_spec(earlier.params)
     if spec.from_archive or is_collected(job.broker_id or 0, spec.vhost, spec.queue):
         return Target("inbox", is_put_back=True)
-    return Target("queue", queue=spec.queue, is_put_back=True)
+    return _build_queue_target(spec.queue)
 
 
 def _select_messages(
@@ -118,8 +123,19 @@ def _select_messages(
 
 
 def _build_archive_spec(vhost: str, queue: str, count: int) -> Spec:
-    target = Target("queue", queue=queue, is_put_back=True)
-    return Spec(vhost, queue, target=target, first=count, from_archive=True, has_archive_ids=True)
+    return Spec(
+        vhost,
+        queue,
+        target=_build_queue_target(queue),
+        first=count,
+        from_archive=True,
+        has_archive_ids=True,
+        max_backlog=DEFAULT_BACKLOG,
+    )
+
+
+def _build_queue_target(queue: str) -> Target:
+    return Target("queue", queue=queue, keep_routing_key=True, is_put_back=True)
 
 
 def _explain_first_failure(job: Job) -> str:

@@ -1,15 +1,20 @@
-"""Remembers what a user answered in the replay dialog. `authorize_replay` has checked the permissions."""
+"""Remembers what a user answered about a replay's target."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
 from brokers.messages.replay.routing.choices import RETRIES, build_listener_subject, load_choice, save_choice
+from brokers.messages.replay.state import load_state
+from brokers.messages.undo.answers import release_answered_copies
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
 from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.queries.replays.job_permissions import describe_missing_job_permission
+from dashboard.messages.queries.replays.visible_replays import Replay
 from dashboard.messages.queries.selected import ScanSelection
 
 
@@ -24,7 +29,7 @@ def save_listener_queue(found: ScanSelection, listener: str, replay: ReplayReque
     """Parking messages, or sending them elsewhere for a test, says nothing about the listener's queue."""
     scan = found.scan
     is_elsewhere = replay.to_broker not in {None, scan.broker} or replay.target_vhost != scan.vhost
-    queue = "" if replay.to_own_queue else replay.to_queue
+    queue = "" if replay.target.kind == "own_queue" else replay.to_queue
     if listener and queue is not None and not is_elsewhere and not is_named_like_dead_letter_queue(queue):
         save_choice(scan.broker_id, scan.vhost, scan.queue, build_listener_subject(listener), queue)
 
@@ -44,3 +49,15 @@ def save_retry_answers(actor: Actor, broker: Broker, vhost: str, answers: Mappin
             intent={"retries_by_publishing": answer},
         ):
             save_choice(broker.pk, vhost, queue, RETRIES, answer)
+    if answers:
+        release_answered_copies()
+
+
+def answer_that_consumer_doesnt_retry(actor: Actor, replay: Replay, queue: str) -> None:
+    """Answer for one of a job's target queues. Raises RefusedError and ActionRefusedError."""
+    if refusal := describe_missing_job_permission(actor.rights, replay.job):
+        raise RefusedError(refusal)
+    state = load_state(replay.job.progress)
+    if replay.target is None or queue not in {*state.refused_queues, *state.unanswered_queues}:
+        raise ActionRefusedError(f"Job {replay.job.pk} has no question about this queue.")
+    save_retry_answers(actor, replay.target, replay.target_vhost, {queue: "no"})

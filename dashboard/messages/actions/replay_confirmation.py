@@ -15,7 +15,7 @@ from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST, descr
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.spec import parse_replay_spec
-from brokers.messages.undo.availability import UndoOffer, has_undo_space
+from brokers.messages.undo.availability import UndoOffer, forecast_undo_space
 from brokers.rabbitmq.errors import ForbiddenError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
@@ -52,7 +52,7 @@ def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Pr
     losses = [
         _build_preview_item_for_source_queue(broker, request, _estimate_max_selected_message_count(request, report))
     ]
-    if report.full:
+    if report.full and request.max_backlog is None:
         losses.append(_build_preview_item_for_full_queues(broker, request))
     warning = ""
     if not request.from_archive and (report.stay or not request.select.selects_all):
@@ -69,8 +69,8 @@ def forecast_undo(request: ReplayRequest, report: DryRun) -> UndoOffer | None:
     """Refine a normalized request's offer with the size of its messages."""
     if request.undo is not UndoOffer.AVAILABLE or request.undo_of is not None:
         return request.undo
-    size = _estimate_max_selected_message_count(request, report) * ((report.size or _BODY_SIZE) + _PROPERTIES_SIZE)
-    return UndoOffer.AVAILABLE if has_undo_space(size) else UndoOffer.LOW_SPACE
+    count = _estimate_max_selected_message_count(request, report)
+    return forecast_undo_space(count, (report.size or _BODY_SIZE) + _PROPERTIES_SIZE, is_replay=not request.away)
 
 
 def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent: Consent) -> ConfirmedReplay:
@@ -153,8 +153,8 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
 
 def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
     deletes = request.away == "nowhere"
-    # A policy changes how messages are read, but not which ones are moved.
-    spec = replace(request, allow_policy=False).job_spec
+    # These change how messages are read and routed, but not how many may be moved, or to which queues.
+    spec = replace(request, allow_policy=False, retry_answers={}).job_spec
     return Preview(
         DestructiveAction.DELETE_DEAD_LETTERS if deletes else DestructiveAction.REPLAY,
         (broker,) if request.to_broker is None else (broker, request.to_broker),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Literal
+from typing import Final, Literal
 
 from brokers.jobs.models import Job
 from brokers.messages.archive.archiving import get_archived_messages
@@ -14,7 +14,17 @@ from brokers.messages.content.models import MAX_HEADER_PATH
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.preparing.header_edits import REQUIRED_HEADERS
 from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
-from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, REPLAY, Edit, MessageSelection, Spec, Target
+from brokers.messages.replay.spec import (
+    DEFAULT_BACKLOG,
+    HOLD_AFTER,
+    HOLD_NONE,
+    REPLAY,
+    Edit,
+    MessageSelection,
+    RetryAnswer,
+    Spec,
+    Target,
+)
 from brokers.messages.undo.availability import UndoOffer, check_undo
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -56,10 +66,12 @@ class UnavailableSourceOrTargetError(ActionRefusedError):
 class ReplayRequest:
     """A request to replay a queue's messages.
 
-    If no target is given, each message is republished to its original exchange.
+    Its defaults are those of the pages, the API, the command and MCP. If no target is given, each message returns only
+    to the queue in which it failed.
 
     - `to_broker` and `to_vhost` default to the source queue's broker and vhost.
-    - `to_own_queue` sends each message directly to the queue that it was dead-lettered from.
+    - `to_own_queue` names the default target.
+    - `to_original_exchange` publishes each message as it first was, so every matching queue receives it again.
     - `away` removes the messages without republishing them. "inbox" archives them, and "nowhere" deletes them.
     - If `from_archive` is True, the messages are read from Warren's archive instead of from the queue.
     - If `often` is True, messages are replayed even if they have reached the limit on repeated replays.
@@ -71,6 +83,7 @@ class ReplayRequest:
     to_queue: str | None = None
     to_exchange: str | None = None
     to_own_queue: bool = False
+    to_original_exchange: bool = False
     away: Away = ""
     key: str | None = None
     to_vhost: str | None = None
@@ -82,11 +95,12 @@ class ReplayRequest:
     select: MessageSelection = field(default_factory=MessageSelection)
     from_archive: bool = False
     often: bool = False
-    pause_on_failures: bool = False
+    pause_on_failures: bool = True
     allow_policy: bool = True
-    max_backlog: int | None = None
-    fills_idle_target: bool = False
-    keep_routing_key: bool = False
+    max_backlog: int | None = DEFAULT_BACKLOG
+    keep_routing_key: bool = True
+    # Whether each queue's consumer retries by publishing. Starting the replay saves these answers.
+    retry_answers: Mapping[str, RetryAnswer] = field(default_factory=dict)
     header_edits: Mapping[str, HeaderChoice] = field(default_factory=dict)
     # The messages that `select.from_scan` stands for.
     scanned: ScanSelectionSummary | None = None
@@ -137,17 +151,16 @@ class ReplayRequest:
             raise InvalidReplayError(detail)
 
     def _find_target_error(self) -> str:
-        if (self.to_queue is not None) + (self.to_exchange is not None) + self.to_own_queue + bool(self.away) > 1:
+        named = self.to_queue is not None, self.to_exchange is not None, self.to_own_queue, self.to_original_exchange
+        if sum(named) + bool(self.away) > 1:
             return "Choose only one target: the source queue, another queue or an exchange."
         if self.from_archive and self.away == "inbox":
             return "These messages are already in the archive."
         if self.key is not None and self.to_exchange is None:
             return "A routing key requires a target exchange."
-        if self.key is not None and self.keep_routing_key:
-            return "Set a routing key or keep the original one, not both."
         if self.to_queue == "":
             return "The target queue name is empty."
-        names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost)
+        names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost, *self.retry_answers)
         if any(name and len(name.encode()) > LONGEST_NAME for name in names):
             return TOO_LONG
         same_place = not self.from_archive and self.to_broker is None and self.to_vhost in {None, self.vhost}
@@ -205,9 +218,9 @@ class ReplayRequest:
                 broker_id=broker_id,
                 masked_key=self.masked_key,
             )
-        if self.to_own_queue:
-            return Target("own_queue", vhost=self.to_vhost, broker_id=broker_id, keep_routing_key=self.keep_routing_key)
-        return Target("origin", vhost=self.to_vhost, broker_id=broker_id)
+        if self.to_original_exchange:
+            return Target("origin", vhost=self.to_vhost, broker_id=broker_id)
+        return Target("own_queue", vhost=self.to_vhost, broker_id=broker_id, keep_routing_key=self.keep_routing_key)
 
     @property
     def target_vhost(self) -> str:
@@ -230,10 +243,10 @@ class ReplayRequest:
             undo_of=self.undo_of,
             keeps_undo=self.undo is not None and self.undo.keeps_copies,
             is_edited=self.edit is not None,
-            pause_on_failures=self.pause_on_failures,
+            pause_on_failures=self.pause_on_failures and not self.away,
             allow_policy=self.allow_policy,
-            max_backlog=self.max_backlog,
-            fills_idle_target=self.fills_idle_target,
+            max_backlog=None if self.away else self.max_backlog,
+            retry_answers=dict(sorted(self.retry_answers.items())),
             header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )
 
@@ -241,13 +254,17 @@ class ReplayRequest:
         """Return a copy with the queue's saved header edits and `undo`, and no redundant `to_broker` or `to_vhost`."""
         undo = self.undo
         if undo is None and self.away != "inbox":
-            undo = check_undo(is_wanted=self.keep_undo, needs_space=self.undo_of is None)
+            undo = check_undo(is_wanted=self.keep_undo)
         saved = {} if self.away else load_header_edits(broker, self.vhost, self.queue)
         to_broker = None if self.to_broker is not None and self.to_broker.pk == broker.pk else self.to_broker
         to_vhost = None if to_broker is None and self.to_vhost == self.vhost else self.to_vhost
         return replace(
             self, undo=undo, to_broker=to_broker, to_vhost=to_vhost, header_edits={**saved, **self.header_edits}
         )
+
+
+# Each interface takes its defaults from here.
+DEFAULTS: Final = ReplayRequest("", "")
 
 
 def check_source_and_target(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:

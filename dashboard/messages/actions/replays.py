@@ -39,6 +39,7 @@ from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import UNCHECKED, Consent
 from dashboard.messages.actions.replay_authorization import Attempt, ReplayAccess, describe_attempt
+from dashboard.messages.actions.replay_choices import save_retry_answers
 from dashboard.messages.actions.replay_confirmation import can_replay_overflow_target_queue, confirm_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
@@ -189,7 +190,8 @@ def start_audited_replay(
         confirmed = confirm_replay(actor, broker, request, consent)
         request = confirmed.request
         done.add_details(first=request.first)
-        if not confirmed.may_overflow:
+        # A paced replay sends only what fits.
+        if request.max_backlog is None and not confirmed.may_overflow:
             _refuse_if_target_would_overflow(actor, broker, request, ready)
         with transaction.atomic():
             job = start_replay(broker, request.job_spec, actor.who, request.to_broker, request.attachment)
@@ -197,6 +199,7 @@ def start_audited_replay(
                 job.progress = {"dry_run": msgspec.to_builtins(summary)}
                 job.save(update_fields=["progress"])
             done.hand_over_to_background_job(job)
+    save_retry_answers(actor, request.to_broker or broker, request.target_vhost, request.retry_answers)
     return job
 
 

@@ -14,8 +14,7 @@ from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.quantities import Count, accept_text
 from dashboard.core.api.schemas import SentId, StrictSchema, Text
 from dashboard.core.api.timestamps import FORMATS, SentTime
-from dashboard.messages.actions.replay_request import LONGEST_TEXT, HeaderChoice
-from dashboard.messages.api.message_schemas import ALLOW_POLICY
+from dashboard.messages.actions.replay_request import DEFAULTS, LONGEST_TEXT, HeaderChoice
 
 _EXAMPLE = "One message's masked value. Empty without the permission to peek."
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
@@ -68,8 +67,7 @@ class Filters(StrictSchema):
 class NewReplay(Confirmable):
     """A replay to start.
 
-    By default, each message is published to its original exchange with its original routing key, so every queue with a
-    matching binding receives it again. Set `to_own_queue` to send each message only to the queue that dead-lettered it.
+    By default, each message returns only to the queue in which it failed, with its original routing key.
     """
 
     broker_id: SentBrokerId
@@ -78,19 +76,30 @@ class NewReplay(Confirmable):
     inbox: bool = Field(
         False, strict=True, description="Replay the queue's archived messages instead of the messages in the queue."
     )
-    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled and has space.")
+    keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled.")
     undo_of: SentId | None = Field(None, description="Replay the undo copies of this job, which read the same queue.")
     to_own_queue: bool = Field(
-        False, strict=True, description="Send each message only to the queue that dead-lettered it."
+        False, strict=True, description="Send each message only to the queue in which it failed, as without a target."
+    )
+    to_original_exchange: bool = Field(
+        False,
+        strict=True,
+        description="Publish each message to its original exchange, so that every matching queue receives it again.",
     )
     to_queue: Text | None = Field(None, description="Send all messages to this queue.")
     to_exchange: Text | None = Field(None, description="Send all messages to this exchange.")
     key: Text | None = Field(None, description="The routing key for `to_exchange`. Null uses each message's own key.")
     keep_routing_key: bool = Field(
-        False,
+        DEFAULTS.keep_routing_key,
         strict=True,
-        description="With `to_own_queue` or `to_queue`, deliver the original routing key instead of the queue's name. "
-        "Warren may declare the exchange `warren.replay.<queue>` for this.",
+        description="If the target is a queue, deliver the original routing key. Warren may declare the exchange "
+        "`warren.replay.<queue>` for this.",
+    )
+    doesnt_retry: list[Text] = Field(
+        default_factory=list,
+        max_length=100,
+        description="Queues whose consumers don't retry through the exchange that they received, or may write to "
+        "Warren's. Starting the replay saves this answer.",
     )
     header_edits: dict[Text, HeaderChoice] = Field(
         default_factory=dict,
@@ -111,10 +120,14 @@ class NewReplay(Confirmable):
         False, strict=True, description="Include messages that have already been replayed 3 or more times."
     )
     pause_on_failures: bool = Field(
-        False, strict=True, description=f"Pause if {FAILURE_PERCENT}% of the recent messages fail again."
+        DEFAULTS.pause_on_failures,
+        strict=True,
+        description=f"Pause if {FAILURE_PERCENT}% of the recent messages fail again.",
     )
     max_backlog: Positive | None = Field(
-        None, description="Wait for the consumers while this many replayed messages are waiting in a target queue."
+        DEFAULTS.max_backlog,
+        description="Wait for the consumers while this many replayed messages are waiting in a target queue, and send "
+        "only what its TTL and length limits let it hold. Null disables both.",
     )
     filters: Filters | None = Field(None, description="Replay only matching messages. Null replays all messages.")
     scan_id: SentId | None = Field(
@@ -127,7 +140,10 @@ class NewReplay(Confirmable):
         None, max_length=1000, pattern=r"\S", description="With `scan_id`, only the results of this search."
     )
     allow_policy: bool = Field(
-        False, strict=True, description=f"{ALLOW_POLICY} This applies to the dry run and to checking the outcome."
+        DEFAULTS.allow_policy,
+        strict=True,
+        description="Allow a temporary policy that raises a quorum queue's delivery limit, for the dry run and for "
+        "checking the outcome. These never use it on an untested RabbitMQ.",
     )
     dry_run: bool = Field(False, strict=True, description="Preview the replay without sending anything.")
     expected_messages: Positive | None = Field(
@@ -209,7 +225,7 @@ class DryRunAnswer(Schema):
     lost_if_rejected: str = Field(
         description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."
     )
-    full: list[str] = Field(description="A warning for each queue that would drop messages to make room.")
+    full: list[str] = Field(description="A warning for each queue that can't hold the messages.")
     undo: str = Field(description="Whether the replay can be undone, or why not.")
     redelivery_warning: str = Field(
         description="A warning if the replay uses up redeliveries of messages that stay in the queue, or sends "
@@ -223,6 +239,6 @@ class DryRunAnswer(Schema):
     )
     collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
     confirmation: str = Field(
-        description="Send this token as `confirmation` to move no more messages than this dry run counted. It also "
-        "accepts the warnings in `full`."
+        description="Send this token as `confirmation` to move no more messages than this dry run counted. If "
+        "`max_backlog` is null, it also accepts the warnings in `full`."
     )

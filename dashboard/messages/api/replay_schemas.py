@@ -13,7 +13,7 @@ from brokers.messages.replay.replay_outcome import Outcome
 from brokers.messages.replay.result_warnings import build_script_counts
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.common.confirmations.api import Confirmable
-from dashboard.core.api.schemas import Moment, Number, PageQuery, format_timestamp
+from dashboard.core.api.schemas import Moment, Number, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.messages.api.message_schemas import RevealQuery
 from dashboard.messages.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.messages.queries.replays.visible_replays import Replay
@@ -50,6 +50,12 @@ class Decision(Confirmable):
         max_length=10_000,
         description="The `line` values of the messages. Null selects all messages in doubt.",
     )
+
+
+class DoesntRetry(StrictSchema):
+    """The queue whose consumer doesn't retry by publishing."""
+
+    queue: Text = Field(description="One of the replay's `retry_questions`.")
 
 
 class Counts(Schema):
@@ -126,6 +132,10 @@ class ReplayItem(Schema):
     pause_on_failures: bool
     max_backlog: int | None
     counts: Counts
+    retry_questions: list[str] = Field(
+        description="Target queues for which messages were held back, or undo copies don't expire, until someone "
+        "answers that the consumer doesn't retry."
+    )
     started_by: str
     created_at: Moment
     started_at: Moment | None
@@ -231,6 +241,7 @@ def serialize_replay(replay: Replay) -> ReplayItem:
                 {name: replay.get_message_count(name) for name in Counts.model_fields.keys() - {"total", "left"}}
             ),
         ),
+        retry_questions=replay.retry_questions,
         started_by=job.by_whom,
         created_at=format_timestamp(job.created_ms) or "",
         started_at=format_timestamp(job.started_ms),

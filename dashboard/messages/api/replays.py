@@ -36,6 +36,7 @@ from dashboard.core.api.schemas import Page, build_page
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import replay_controls, replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
+from dashboard.messages.actions.replay_choices import answer_that_consumer_doesnt_retry
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import InvalidReplayError, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.reveal import reveal_ledger
@@ -45,6 +46,7 @@ from dashboard.messages.api.message_schemas import ALLOW_POLICY_HINT, Previewed
 from dashboard.messages.api.new_replay_schemas import DryRunAnswer, Filters, NewReplay
 from dashboard.messages.api.replay_schemas import (
     Decision,
+    DoesntRetry,
     DoubtAdvice,
     DoubtReport,
     LedgerLetter,
@@ -85,9 +87,7 @@ def start_replay(
 ) -> Status[StartedReplay] | Status[DryRunAnswer]:
     """Start replaying the messages that are currently in a queue.
 
-    You can name a queue or an exchange as the target. By default, each message is published to its original exchange,
-    so every queue with a matching binding receives it again. Set `to_own_queue` to send each message only to the queue
-    that dead-lettered it, as the UI does by default.
+    By default, each message returns only to the queue in which it failed. You can name another target.
 
     Requires the permission to replay on the source and target vhosts. Set `dry_run` to get a preview (200) without
     sending anything.
@@ -96,8 +96,8 @@ def start_replay(
 
     - The queue already has a replay in progress. The response identifies that replay. Different replays from its
       archive can run at the same time.
-    - The target queue would drop messages to make room. To accept this, do a dry run that shows the warning, and send
-      its token as `confirmation`.
+    - `max_backlog` is null, and the target queue would drop messages to make room. To accept this, do a dry run that
+      shows the warning, and send its token as `confirmation`.
     """
     actor = get_api_actor(request)
     broker = get_broker_or_404(actor.rights, body.broker_id)
@@ -272,6 +272,23 @@ def resolve_unconfirmed_messages(
     return Status(HTTPStatus.CREATED, serialize_replay(get_replay_or_404(request, job.pk)))
 
 
+@router.post(
+    "/replays/{id:replay_id}/doesnt-retry",
+    operation_id="answer_replay_retries",
+    response=ReplayItem,
+    summary="Answer that a consumer doesn't retry",
+)
+def answer_replay_retries(request: HttpRequest, replay_id: int, body: DoesntRetry) -> ReplayItem:
+    """Save that a target queue's consumer doesn't retry through the exchange that it received, or may write there.
+
+    Later jobs then send to that queue, and the undo copies that were waiting for the answer expire in 7 days. Requires
+    the same permissions as starting the job.
+    """
+    replay = get_replay_or_404(request, replay_id)
+    answer_that_consumer_doesnt_retry(get_api_actor(request), replay, body.queue)
+    return serialize_replay(replay)
+
+
 def _change_replay_state(request: HttpRequest, replay_id: int, verb: replay_controls.Verb) -> ReplayItem:
     replay = get_replay_or_404(request, replay_id)
     try:
@@ -295,6 +312,7 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         to_queue=body.to_queue,
         to_exchange=body.to_exchange,
         to_own_queue=body.to_own_queue,
+        to_original_exchange=body.to_original_exchange,
         key=body.key,
         to_vhost=body.to_vhost,
         to_broker=None if body.to_broker_id is None else get_broker_or_404(person, body.to_broker_id),
@@ -311,6 +329,7 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         pause_on_failures=body.pause_on_failures,
         max_backlog=body.max_backlog,
         keep_routing_key=body.keep_routing_key,
+        retry_answers=dict.fromkeys(body.doesnt_retry, "no"),
         header_edits=body.header_edits,
     )
 

@@ -9,7 +9,7 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.jobs.services import JobError
-from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.messages.undo.copies import count_dropped_copies, summarize_undo_copies
 from brokers.messages.undo.erasure import list_follow_up_jobs
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
@@ -29,14 +29,20 @@ class UndoStatus(Schema):
     """The undo copies that a job still has."""
 
     copies: int
-    expires_at: Moment | None = Field(description="When the oldest copy expires.")
+    expires_at: Moment | None = Field(description="When the oldest copy expires. Null if no copy expires.")
+    unanswered_copies: int = Field(
+        description="The part of `copies` that is kept until a user answers whether the consumer retries."
+    )
+    dropped_copies: int = Field(description="Copies of acked messages that were dropped early to free up space.")
     follow_up_ids: list[int] = Field(description="The jobs that used its copies or resolved its messages in doubt.")
 
 
 class PutBackQuery(Schema):
     """Options for putting back undo copies."""
 
-    skip_returned: bool = Field(default=False, description="Leave the copies whose message has already come back.")
+    skip_returned: bool = Field(
+        default=put_back.SKIPS_RETURNED, description="Leave the copies whose message has already come back."
+    )
 
 
 class Erasure(Confirmable):
@@ -51,6 +57,8 @@ def get_replay_undo(request: HttpRequest, replay_id: int) -> UndoStatus:
     return UndoStatus(
         copies=copies.count,
         expires_at=format_timestamp(copies.expires_ms),
+        unanswered_copies=copies.unanswered,
+        dropped_copies=count_dropped_copies(job.pk),
         follow_up_ids=[other.pk for other in list_follow_up_jobs(job)],
     )
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from django import forms
 from django.http import QueryDict
 
 from brokers.core.nul_characters import remove_nul_characters
-from brokers.messages.replay.preview.dry_run_report import Risk, RiskCode
-from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, HeaderAction, MessageSelection
+from brokers.messages.replay.spec import FAILURE_PERCENT, HeaderAction, MessageSelection, RetryAnswer
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Checkbox, Choice, Name, Number, Text, WholeNumber
 from dashboard.messages.actions.replay_request import (
+    DEFAULTS,
     INVALID_RATE_DETAIL,
     LONGEST_NAME,
     LONGEST_TEXT,
@@ -46,14 +46,12 @@ _FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "header_va
 _MORE_OPTIONS: Final = (*_FILTERS, "first", "rate", "canary", "stop_after", "often")
 _TARGET_FIELDS: Final = ("to_queue", "to_exchange", "key", "to_broker", "to_vhost")
 _RETRIES_FIELD: Final = re.compile(r"retries\.((?:(?!00)[0-9a-f]{2}){1,255})")
-_DEFAULTS: Final = {"keep_routing_key": "on", "pause_on_failures": "on", "limit_backlog": "on"}
-
-
-class RetryQuestion(NamedTuple):
-    queue: str
-    field: str
-    answer: str
-    is_saved: bool
+_RETRY_ANSWERS: Final[dict[str, RetryAnswer]] = {"yes": "yes", "no": "no"}
+_CHECKBOXES: Final = {
+    "keep_routing_key": DEFAULTS.keep_routing_key,
+    "pause_on_failures": DEFAULTS.pause_on_failures,
+    "limit_backlog": DEFAULTS.max_backlog is not None,
+}
 
 
 def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
@@ -92,22 +90,23 @@ class ReplayForm(Form):
     )
     stop_after = _build_count_field("Failure limit", "Stop after this many failed deliveries.")
     pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
-    limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULT_BACKLOG} replayed messages waiting")
+    limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULTS.max_backlog} replayed messages waiting")
     skip_undo = Checkbox("Don’t keep the originals for undo")
     undo_of = _build_count_field("Job", "")
     often = Checkbox("Include messages already replayed 3 times")
 
-    def __init__(self, params: QueryDict, away: Away = "", *, has_dead_letters: bool = True) -> None:
+    def __init__(self, params: QueryDict, away: Away = "", *, has_source_queue: bool = True) -> None:
         self._params = params
         self._away = away
         self.selection = parse_message_selection(params)
         self.is_submitted = "submitted" in params
-        # A message that was never dead-lettered has no source queue.
-        self.targets = _TARGETS if has_dead_letters else _TARGETS[1:]
+        self.targets = _TARGETS if has_source_queue else _TARGETS[1:]
         data = {name: remove_nul_characters(str(value)) for name, value in params.items()}
         if data.get("to") not in dict(self.targets):
-            data["to"] = "own_queue" if has_dead_letters else "queue"
-        super().__init__(data if self.is_submitted else _DEFAULTS | data)
+            data["to"] = DEFAULTS.target.kind if has_source_queue else "queue"
+        if not self.is_submitted:
+            data = {name: "on" for name, is_on in _CHECKBOXES.items() if is_on} | data
+        super().__init__(data)
 
     def set_target_broker_choices(self, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
         """Set the choices of the target broker dropdown.
@@ -152,20 +151,13 @@ class ReplayForm(Form):
         return {path: _HEADER_EDITS_TO_SAVE[choice] for path, choice in choices if choice in _HEADER_EDITS_TO_SAVE}
 
     @property
-    def retry_answers(self) -> dict[str, str]:
+    def retry_answers(self) -> dict[str, RetryAnswer]:
         """Whether each queue's consumer retries by publishing."""
         return {
-            bytes.fromhex(match[1]).decode(errors="replace"): value
+            bytes.fromhex(match[1]).decode(errors="replace"): _RETRY_ANSWERS[value]
             for name, value in self.data.items()
-            if (match := _RETRIES_FIELD.fullmatch(name)) and value in {"yes", "no"}
+            if (match := _RETRIES_FIELD.fullmatch(name)) and value in _RETRY_ANSWERS
         }
-
-    def list_retry_questions(self, risks: Iterable[Risk]) -> list[RetryQuestion]:
-        saved = {risk.queue: risk.answer for risk in risks if risk.code is RiskCode.RETRIES_REFUSED}
-        return [
-            RetryQuestion(queue, f"retries.{queue.encode().hex()}", self.retry_answers.get(queue, answer), bool(answer))
-            for queue, answer in saved.items()
-        ]
 
     @property
     def has_open_questions(self) -> bool:
@@ -213,7 +205,8 @@ class ReplayForm(Form):
             stop_after=values["stop_after"],
             often=values["often"],
             pause_on_failures=values["pause_on_failures"],
-            max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] else None,
+            max_backlog=DEFAULTS.max_backlog if values["limit_backlog"] else None,
+            retry_answers=self.retry_answers,
             header_edits={path: _HEADER_EDITS[choice] for path, choice in self.header_choices.items()},
         )
 
@@ -221,12 +214,12 @@ class ReplayForm(Form):
         values = self.cleaned_data
         match values["to"]:
             case "own_queue":
-                return replace(request, to_own_queue=True, keep_routing_key=values["keep_routing_key"])
+                return replace(request, keep_routing_key=values["keep_routing_key"])
             case "queue":
                 return replace(request, to_queue=values["to_queue"], keep_routing_key=values["keep_routing_key"])
             case "exchange":
                 return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
-        return request
+        return replace(request, to_original_exchange=True)
 
 
 def parse_target_vhost(params: QueryDict) -> str | None:

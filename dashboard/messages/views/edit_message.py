@@ -143,7 +143,8 @@ def _summarize_message(original: OriginalMessage, content: Content) -> list[tupl
 def _infer_source_queue(broker: Broker, original: OriginalMessage) -> str:
     """Return the queue that a replay would choose, or "" to let the user choose."""
     try:
-        [queue] = count_by_source_queue(broker, original.vhost, original.queue, [(original.delivery, 1)])
+        place = broker, original.vhost, original.queue
+        [queue] = count_by_source_queue(*place, [(original.delivery, 1)], is_archive=original.is_archived)
     except BrokerError:
         return ""
     return queue

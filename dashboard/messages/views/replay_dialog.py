@@ -21,7 +21,6 @@ from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.preview.dry_run_report import DryRun
 from brokers.messages.replay.routing.choices import is_chosen_for_a_listener
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
-from brokers.registry.stored_details import load_queue_details
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
@@ -50,7 +49,7 @@ from dashboard.messages.queries.replays.replay_targets import get_replay_target_
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.scan_status import ScanStatus, datetime_from_ms, get_scan_status
 from dashboard.messages.queries.selected import ScanSelection, is_archive_requested, read_param
-from dashboard.messages.views.replay_preview import ReplayPreview, load_signed_summary
+from dashboard.messages.views.replay_preview import ReplayPreview, RetryField, build_retry_field, load_signed_summary
 from dashboard.messages.views.selection_actions import render_action_error
 
 _SELECTION_PARAMS: Final = ("vhost", "name", "archived", "undo_of", "group", "digest", *SCAN_PARAMS)
@@ -78,7 +77,7 @@ class _ReplayDialog:
         self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost)
         polled = find_queue(self._rights, broker.pk, self.vhost, self.queue, clock.now_ms())
         self.has_dead_letters = polled is None or polled.detail.is_dead_letter_queue or "scan" in params
-        self.form = ReplayForm(params, away, has_dead_letters=self.has_dead_letters)
+        self.form = ReplayForm(params, away, has_source_queue=self.has_dead_letters or self.is_archive)
         self.source = ReplaySource()
         self.scan_status = ScanStatus()
         self.read_notice: PeekNotice | None = None
@@ -93,7 +92,7 @@ class _ReplayDialog:
     def verb(self) -> str:
         if self.away:
             return {"inbox": "Archive", "nowhere": "Delete"}[self.away]
-        return "Replay" if self.has_dead_letters else "Move"
+        return "Replay" if self.has_dead_letters or self.is_archive else "Move"
 
     @property
     def back_url(self) -> str:
@@ -156,7 +155,8 @@ class _ReplayDialog:
         if field_name := self._request.POST.get("forget"):
             saved_header_edits.delete_header_edit(self._actor, *place, parse_header_field_name(field_name))
         if self._step == "scan":
-            scans.start_scan(self._actor, *place, MAX_MESSAGES)
+            # The button is below the notice that describes the read.
+            scans.start_scan(self._actor, *place, MAX_MESSAGES, allow_policy=True)
 
     def _load_source(self) -> None:
         place = self._broker, self.vhost, self.queue
@@ -180,7 +180,6 @@ class _ReplayDialog:
         if self.scan_status.progress or not self.form.is_valid():
             return None
         replay = self.source.limit_request(self.form.to_replay_request(self._access.target.broker))
-        replay = replace(replay, fills_idle_target=self._is_move(replay))
         if replay.select.count == 0:
             self.hint = "These messages were already replayed, archived or deleted."
             if self.form.has_filters:
@@ -207,22 +206,10 @@ class _ReplayDialog:
         is_chosen = is_chosen_for_a_listener(self._broker.pk, self.vhost, self.queue, queue)
         return is_chosen and bool(self.source.found.find_only_listener())
 
-    def _is_move(self, replay: ReplayRequest) -> bool:
-        """Dead letters for a stopped application still need the protection, because its fix may be wrong."""
-        if not replay.to_queue:
-            return False
-        source = load_queue_details(self._broker.pk, self.vhost, [self.queue])
-        target = load_queue_details((replay.to_broker or self._broker).pk, replay.target_vhost, [replay.to_queue])
-        has_application = any(one.last_clients and not one.is_dead_letter_queue for one in target)
-        return not (has_application and any(one.is_dead_letter_queue for one in source))
-
     def _start(self, replay: ReplayRequest) -> HttpResponse:
         consent = parse_posted_confirmation(self._request)
         found = self.source.found
         listener = found.find_only_listener() if found else ""
-        # The job reads the answers.
-        target = replay.to_broker or self._broker
-        replay_choices.save_retry_answers(self._actor, target, replay.target_vhost, self.form.retry_answers)
         job = replays.start_audited_replay(self._access, replay, load_signed_summary(self._request), consent)
         if found:
             replay_choices.save_listener_queue(found, listener, replay)
@@ -292,10 +279,15 @@ class _ReplayDialog:
             "scanned_at": self._get_scan_time(),
             "queues": list_target_queue_names(self._broker.pk, self.vhost, self.queue),
             "vhosts": targets.vhosts,
-            "retry_questions": self.form.list_retry_questions(report.risks),
+            "retry_questions": self._list_retry_fields(report),
         }
         status = HTTPStatus.UNPROCESSABLE_ENTITY if self._step == "start" else HTTPStatus.OK
         return render(self._request, "messages/replays/dialog.html", context, status=status)
+
+    def _list_retry_fields(self, report: DryRun) -> list[RetryField]:
+        broker = self._access.target.broker or self._broker
+        answers = self.form.retry_answers
+        return [build_retry_field(self._rights, broker, question, answers) for question in report.retry_questions]
 
     def _render_error(self, problem: str) -> HttpResponse:
         return render_action_error(self._request, self.verb, problem, self.back_url)
@@ -344,8 +336,8 @@ def _read_params(request: HttpRequest) -> QueryDict:
         params["to"] = "queue"
         params["to_queue"] = ""
         params["source_queue"] = read_param(params, "gone")
-    if params.get("do") == "own_queue":
-        params["to"] = "own_queue"
+    if params.get("do") in {"own_queue", "origin"}:
+        params["to"] = read_param(params, "do")
     params.pop(read_param(params, "forget"), None)
     return params
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
+from urllib.parse import urlencode
 
 import msgspec
 from django.core import signing
 from django.http import HttpRequest
+from django.urls import reverse
 
-from brokers.messages.replay.preview.dry_run_report import DryRun, Risk, RiskCode
+from brokers.messages.replay.preview.dry_run_report import DryRun, RetryQuestion, Risk, RiskCode
+from brokers.registry.models import Broker
+from dashboard.accounts.rights import Rights, Role
 from dashboard.common.confirmations.views import ConfirmationPrompt
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.queries.replays.checks import PreReplayCheck
@@ -44,11 +49,7 @@ class ReplayPreview:
 
     @property
     def known_risks(self) -> list[Risk]:
-        return [risk for risk in self.report.open_risks if risk.code is not RiskCode.RETRIES_UNKNOWN]
-
-    @property
-    def unknown_risks(self) -> list[Risk]:
-        return [risk for risk in self.report.open_risks if risk.code is RiskCode.RETRIES_UNKNOWN]
+        return [risk for risk in self.report.risks if risk.code is not RiskCode.RETRIES_UNKNOWN]
 
     @property
     def may_declare_exchanges(self) -> bool:
@@ -56,12 +57,39 @@ class ReplayPreview:
 
     @property
     def must_keep_key(self) -> bool:
-        is_by_name = self.request.target.kind in {"queue", "own_queue"} and not self.request.keep_routing_key
-        return is_by_name and any(way.exchange for way in self.report.go)
+        return not self.request.keep_routing_key and bool(self.report.replay_exchanges)
 
     @property
     def signed_summary(self) -> str:
         return signing.dumps(msgspec.to_builtins(self.summary), salt=_SALT, compress=True)
+
+
+@dataclass(frozen=True, slots=True)
+class RetryField:
+    """The question whether a queue's consumer retries. One that was settled earlier is among the options."""
+
+    queue: str
+    field: str
+    answer: str
+    is_saved: bool
+    is_held: bool
+    # For each RabbitMQ user, the form that adds the missing permission.
+    permission_links: list[tuple[str, str]]
+
+
+def build_retry_field(
+    rights: Rights, broker: Broker, question: RetryQuestion, answers: Mapping[str, str]
+) -> RetryField:
+    rows = question.needed_permissions if rights.has_role(Role.ADMINISTRATOR, broker.pk) else ()
+    form_url = reverse("pages:access_edit", args=[broker.pk])
+    return RetryField(
+        question.queue,
+        f"retries.{question.queue.encode().hex()}",
+        answers.get(question.queue, question.saved_answer),
+        is_saved=question.saved_answer == "no",
+        is_held=question.is_held,
+        permission_links=[(row.user, f"{form_url}?{urlencode(msgspec.structs.asdict(row))}") for row in rows],
+    )
 
 
 def load_signed_summary(request: HttpRequest) -> DryRunSummary | None:

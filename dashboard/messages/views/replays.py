@@ -17,6 +17,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.messages.actions import replay_controls
+from dashboard.messages.actions.replay_choices import answer_that_consumer_doesnt_retry
 from dashboard.messages.forms.replay import parse_replay_rate
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import Show, parse_page_number, parse_replay_filter
@@ -88,9 +89,24 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
     return redirect("pages:replay", replay_id)
 
 
+@require_POST
+def answer_retry_question(request: HttpRequest, replay_id: int) -> HttpResponse:
+    replay = get_visible_replay(get_request_rights(request), replay_id)
+    if replay is None:
+        raise Http404("This replay does not exist, or you don't have access to it.")
+    try:
+        answer_that_consumer_doesnt_retry(get_request_actor(request), replay, request.POST.get("queue", ""))
+    except ActionRefusedError as error:
+        messages.warning(request, str(error))
+    else:
+        messages.success(request, "Saved. Warren won’t hold back this queue’s messages or keep their originals longer.")
+    return redirect("pages:replay", replay_id)
+
+
 urlpatterns: list[URLPattern] = [
     path("replays", replay_list_page, name="replays"),
     path("brokers/<id:broker_id>/replays", replay_list_page, name="broker_replays"),
     path("replays/<id:replay_id>", replay_detail, name="replay"),
     path("replays/<id:replay_id>/steer", pause_resume_or_cancel_replay, name="replay_steer"),
+    path("replays/<id:replay_id>/doesnt-retry", answer_retry_question, name="replay_doesnt_retry"),
 ]

@@ -38,7 +38,8 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
     try:
         found = find_selected_messages(rights, broker, request.GET)
         sample = ScanSelectionSummary(found.scan, found.selected).iter_sample(Counter())
-        targets = count_by_source_queue(broker, found.scan.vhost, found.scan.queue, sample)
+        scan = found.scan
+        targets = count_by_source_queue(broker, scan.vhost, scan.queue, sample, is_archive=scan.is_archive)
     except (ScanUnavailableError, BrokerError, BudgetSpentError):
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
     return render(

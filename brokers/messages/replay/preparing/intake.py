@@ -12,7 +12,7 @@ from brokers.messages.replay.preview.risks import RiskCheck
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.recovery.departures import RedeliveryCheckResult, RedeliveryTracker
 from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome, Repeat
-from brokers.messages.replay.routing.destinations import Destination, explain_key_obstacle
+from brokers.messages.replay.routing.destination import Destination, explain_key_obstacle
 from brokers.messages.replay.routing.exchanges import ExchangeLimitError, TargetExchanges
 from brokers.messages.replay.sending.batch import (
     NOT_CHOSEN,
@@ -144,8 +144,7 @@ class MessageIntake:
         outgoing = self.preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
             outcome, note = self._get_initial_outcome(outgoing)
-            if not note:
-                self._risks.add(outgoing)
+            self._risks.add(outgoing, is_sent=not note)
         masked_id = self._filter.mask_message_id(incoming.raw, outgoing.message_id)
         entry = Entry(
             incoming.digest,
@@ -181,15 +180,15 @@ class MessageIntake:
             return MessageOutcome.HELD, outgoing.held
         if not self._channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
-        if outgoing.destination.uses_replay_exchange:
-            return self._set_up_replay_exchange(outgoing.destination)
+        if outgoing.destination.is_own_route:
+            return self._set_up_route(outgoing.destination)
         if not self._exchanges.exists(outgoing.exchange):
             return MessageOutcome.UNROUTABLE, "The exchange does not exist."
         return MessageOutcome.INTENT, ""
 
-    def _set_up_replay_exchange(self, destination: Destination) -> tuple[MessageOutcome, str]:
+    def _set_up_route(self, destination: Destination) -> tuple[MessageOutcome, str]:
         try:
-            if self._exchanges.set_up_replay_exchange(destination.queue):
+            if self._exchanges.set_up_route(destination):
                 return MessageOutcome.INTENT, ""
         except ExchangeLimitError as error:
             return MessageOutcome.HELD, explain_key_obstacle(error.detail, must_keep_key=destination.must_keep_key)

@@ -23,9 +23,9 @@ from typing import Final
 from brokers.messages.content.death_history import DEATH, DEATHS
 from brokers.messages.content.reading import ContentReader
 from brokers.messages.replay.preparing.header_edits import apply_header_edits
+from brokers.messages.replay.routing.chooser import DestinationChooser
 from brokers.messages.replay.routing.claims import Address, read_claims
-from brokers.messages.replay.routing.destinations import Destination, DestinationChooser
-from brokers.messages.replay.routing.exchanges import TargetExchanges
+from brokers.messages.replay.routing.destination import Destination
 from brokers.messages.replay.routing.origin import Source, SourceFinder
 from brokers.messages.replay.spec import Edit, HeaderAction, Target
 from brokers.rabbitmq.amqp import entries
@@ -139,7 +139,7 @@ class MessagePreparer:
         sources: SourceFinder | None = None,
         reader: ContentReader | None = None,
         header_edits: Mapping[str, HeaderAction] | None = None,
-        exchanges: TargetExchanges | None = None,
+        chooser: DestinationChooser | None = None,
     ) -> None:
         self._header_edits = header_edits
         self._sources = sources or SourceFinder("", Topology({}, {}, ()))
@@ -157,7 +157,8 @@ class MessagePreparer:
         self._sent_by_header = encode_header_name(SENT_BY) + self._replay
         # Messages that failed in the same second for the same reason have identical failure headers.
         self._plan = lru_cache(maxsize=256)(self._plan_from_headers)
-        self._choose_destination = lru_cache(maxsize=1024)(DestinationChooser(target, self._sources, exchanges).choose)
+        chooser = chooser or DestinationChooser(target, self._sources, None, None)
+        self._choose_destination = lru_cache(maxsize=1024)(chooser.choose)
         self._plan_by_source = lru_cache(maxsize=256)(self._build_publish_plan)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
@@ -273,7 +274,7 @@ class MessagePreparer:
         restores = not (why_held or self.deletes or is_parking)
         if is_to_source or self._target.kind == "origin":
             message = exclude_received_reports(message, origin)
-        if self._edit is None and not self._sources.has_failed(origin):
+        if self._edit is None and not source.has_failed:
             message.libraries = tuple(library for library in message.libraries if not library.marks_retries)
         try:
             payload = restore_message(message) if restores else payload
@@ -363,7 +364,7 @@ def _find_address_to_record(
     source: Source, destination: Destination, unrecorded_route: Address | None
 ) -> Address | None:
     """Return the original exchange and routing key, if a later replay couldn't find them otherwise."""
-    if destination.uses_replay_exchange or (source.has_inherited_headers and source.received != destination.address):
+    if destination.is_own_route or (source.has_inherited_headers and source.received != destination.address):
         return source.received
     return None if unrecorded_route == destination.address else unrecorded_route
 

@@ -7,6 +7,8 @@ import logging
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.queues.facts import get_api_as_management_user
 from brokers.messages.replay.preparing.outgoing import MessagePreparer
+from brokers.messages.replay.routing.chooser import DestinationChooser
+from brokers.messages.replay.routing.consumers import TargetConsumers
 from brokers.messages.replay.routing.exchanges import TargetExchanges
 from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import Edit, Spec
@@ -21,7 +23,7 @@ logger = logging.getLogger(__name__)
 def build_message_preparer(
     spec: Spec,
     target: Broker,
-    sources: SourceFinder | None,
+    sources: SourceFinder,
     exchanges: TargetExchanges | None,
     edit: Edit | None = None,
 ) -> MessagePreparer:
@@ -38,8 +40,15 @@ def build_message_preparer(
         sources=sources,
         reader=load_content_reader(spec.queue),
         header_edits=spec.header_edits,
-        exchanges=exchanges,
+        chooser=build_destination_chooser(spec, target, sources, exchanges),
     )
+
+
+def build_destination_chooser(
+    spec: Spec, target: Broker, sources: SourceFinder, exchanges: TargetExchanges | None
+) -> DestinationChooser:
+    consumers = TargetConsumers(target, spec.target_vhost, sources.target_paths.topology, spec.retry_answers)
+    return DestinationChooser(spec.target, sources, exchanges, consumers)
 
 
 def _has_impersonator_tag(broker: Broker) -> bool:

@@ -28,11 +28,12 @@ from brokers.messages.replay.preview.dry_run_report import OTHER_KEYS, DryRun, D
 from brokers.messages.replay.preview.risks import RiskCheck
 from brokers.messages.replay.preview.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.preview.subscribers import SubscriberCheck
-from brokers.messages.replay.preview.target_forecast import forecast_unsendable_messages
+from brokers.messages.replay.preview.target_forecast import forecast_pauses, forecast_unsendable_messages
 from brokers.messages.replay.preview.target_warnings import (
     add_overflow_warnings,
     describe_dead_end,
     describe_rejection_risk,
+    extrapolate_counts,
     predict_overflow_from_message_count,
 )
 from brokers.messages.replay.recovery.departures import (
@@ -40,6 +41,7 @@ from brokers.messages.replay.recovery.departures import (
     load_possibly_sent_messages,
     load_redelivery_tracker,
 )
+from brokers.messages.replay.routing.destination import Destination
 from brokers.messages.replay.routing.exchanges import TargetExchanges
 from brokers.messages.replay.routing.origin import SourceFinder, load_source_finder
 from brokers.messages.replay.routing.routes import Routes
@@ -133,14 +135,15 @@ def forecast_replay_without_reading(
     lost = ""
     if spec.target.kind == "queue" and not spec.target.keep_routing_key:
         lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
-    full = predict_overflow_from_message_count(spec, total, *where)
-    if spec.target.keep_routing_key:
-        check = RiskCheck(spec, source, where[0], fetch_topology(*where))
-        check.add_unread_messages()
-        risks = check.list_risks()
+    if spec.max_backlog is None:
+        full = predict_overflow_from_message_count(spec, total, *where)
+    elif spec.target.kind == "queue":
+        topology = fetch_topology(*where)
+        count = min(total, spec.first or total)
+        full = forecast_pauses(spec, where[0], topology, {spec.target.queue: (Destination(), count)}, 0)
     else:
-        risks = _list_queue_risks(spec, source)
-    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=risks)
+        full = ()
+    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full, risks=_list_queue_risks(spec, source))
 
 
 def _list_queue_risks(spec: Spec, source: Broker) -> tuple[Risk, ...]:
@@ -241,6 +244,8 @@ class _Forecast:
         self._risks = RiskCheck(spec, source, target, paths.topology)
         self._subscribers = SubscriberCheck(sources, self._reader)
         self._replay_exchanges: set[str] = set()
+        # For each target queue, the destination of a message that it is most likely to lose.
+        self._destinations: dict[str, Destination] = {}
         self._safety_copies = 0
         self._rejection_risk = ""
         key_versions = load_key_versions(source.pk, spec.vhost, spec.queue, spec.select.groups)
@@ -295,13 +300,18 @@ class _Forecast:
             replay_exchanges=tuple(sorted(self._replay_exchanges)),
             safety_copies=self._safety_copies,
             risks=(*self._subscribers.list_risks(), *self._risks.list_risks()),
+            retry_questions=self._risks.list_retry_questions(),
             size=self._size / max(1, self._chosen),
             duplicates=tuple(Duplicates(*pair) for pair in (+duplicates).most_common(50)),
             died_in=tuple(sorted(self._died_in - {""})),
             gone=tuple(sorted(self._gone)),
             last_name_rule=self._reader.settings.last_name_rule,
         )
-        return add_overflow_warnings(report, spec, topology, broker, vhost)
+        if spec.max_backlog is None:
+            return add_overflow_warnings(report, spec, topology, broker, vhost)
+        counts = extrapolate_counts(report, spec)
+        targets = {queue: (self._destinations[queue], count) for queue, count in counts.items()}
+        return replace(report, full=forecast_pauses(spec, broker, topology, targets, report.size))
 
     def _exclude_unavailable_targets(self, broker: Broker, vhost: str) -> None:
         """Update the prediction so that messages for a down or full queue count as not sent.
@@ -310,7 +320,7 @@ class _Forecast:
         """
         groups = {way: (self._routes.get_route_to_queues(way[2]), count) for way, count in self._ways.items()}
         for (way, reason), count in forecast_unsendable_messages(
-            broker, vhost, groups, self._size / max(1, self._chosen)
+            broker, vhost, groups, self._size / max(1, self._chosen), is_paced=self._spec.max_backlog is not None
         ).items():
             self._ways[way] -= count
             self._stays[reason] += count
@@ -322,6 +332,7 @@ class _Forecast:
         outgoing = self._preparer.prepare(message, "1")
         if outgoing.held:
             self._stays[outgoing.held] += count
+            self._risks.add(outgoing, is_sent=False)
             return
         exchange = outgoing.exchange.decode(errors="replace")
         key = self._mask_routing_key(message, outgoing)
@@ -337,7 +348,10 @@ class _Forecast:
             self._duplicates.update({(way, queue): count for queue in queues if queue != source_queue})
         else:
             self._subscribers.add(message, outgoing.source, queues)
-        self._risks.add(outgoing)
+        self._risks.add(outgoing, is_sent=True)
+        for queue in queues:
+            if queue not in self._destinations or outgoing.destination.drops_rejection:
+                self._destinations[queue] = outgoing.destination
         if self._spec.target.kind in {"queue", "own_queue"} and not self._rejection_risk:
             self._rejection_risk = describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
         if outgoing.destination.uses_replay_exchange:

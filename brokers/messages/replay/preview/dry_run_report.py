@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.messages.replay.preview.changes import Change, KeptHeader
+from brokers.rabbitmq.permissions.model import PermissionRow
 
 OTHER_KEYS = "(other keys)"
 
@@ -46,7 +47,6 @@ DAMAGED = "The stored data is damaged. Restore a backup to recover it."
 class RiskCode(StrEnum):
     MIXED_SUBSCRIBERS = "mixed_subscribers"
     UNEXPECTED_SOURCE = "unexpected_source"
-    RETRIES_REFUSED = "retries_refused"
     RETRIES_UNKNOWN = "retries_unknown"
     FEDERATED = "federated"
     AMQP10 = "amqp10"
@@ -55,17 +55,21 @@ class RiskCode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Risk:
-    """A warning that holds no message back. `answer` is whether the consumer of `queue` retries by publishing."""
+    """A warning that holds no message back."""
 
     code: RiskCode
     title: str
     detail: str
-    queue: str = ""
-    answer: str = ""
 
-    @property
-    def is_open(self) -> bool:
-        return self.answer != "no"
+
+@dataclass(frozen=True, slots=True)
+class RetryQuestion:
+    """Whether a queue's consumer retries by publishing. `saved_answer` is empty if nobody has answered."""
+
+    queue: str
+    saved_answer: str
+    is_held: bool
+    needed_permissions: tuple[PermissionRow, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +80,7 @@ class DryRun:
     - `examined` is the size of the sample.
     - `why` explains why no sample was read, if reading was unsafe.
     - `lost_if_rejected` warns that the target queue would lose messages that its consumers reject.
-    - `full` holds a warning for each queue that would overflow.
+    - `full` holds a warning for each queue that would overflow, or would make the replay pause.
     - `size` is the average body size in bytes.
     - `died_in` names the queues in which the messages originally failed.
     - `gone` names the original queues that no longer exist.
@@ -110,11 +114,8 @@ class DryRun:
     # How many messages would be sent without reaching their source queue, and so get a safety copy.
     safety_copies: int = 0
     risks: tuple[Risk, ...] = ()
-
-    @property
-    def open_risks(self) -> list[Risk]:
-        return [risk for risk in self.risks if risk.is_open]
+    retry_questions: tuple[RetryQuestion, ...] = ()
 
     @property
     def warnings(self) -> list[str]:
-        return [f"{risk.title}. {risk.detail}" for risk in self.open_risks]
+        return [f"{risk.title}. {risk.detail}" for risk in self.risks]

@@ -2,30 +2,21 @@
 
 from __future__ import annotations
 
-import logging
-import re
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
 from functools import cache
 from typing import Final
 
 from brokers.messages.queues import amqp10_use
-from brokers.messages.queues.facts import fetch_queue_record
 from brokers.messages.replay.preparing.outgoing import Outgoing
-from brokers.messages.replay.preview.dry_run_report import Risk, RiskCode
+from brokers.messages.replay.preview.dry_run_report import RetryQuestion, Risk, RiskCode
 from brokers.messages.replay.routing.choices import RETRIES, load_choice
-from brokers.messages.replay.routing.exchanges import name_replay_exchange
-from brokers.messages.replay.routing.retry_permissions import check_retry_access, list_consumer_users
+from brokers.messages.replay.routing.consumers import fetch_consumers
+from brokers.messages.replay.routing.queue_routes import describe_how_to_answer
 from brokers.messages.replay.spec import Spec
-from brokers.messages.undo.copies import KEPT_DAYS
-from brokers.rabbitmq.errors import BrokerError
-from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.rabbitmq.management.structs import Consumer
+from brokers.rabbitmq.permissions.model import PermissionRow
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.models import Broker
-from brokers.registry.stored_details import load_queue_details
 from brokers.topology.reading import Topology
-
-logger = logging.getLogger(__name__)
 
 # Each queue costs a request.
 _MAX_QUEUES: Final = 20
@@ -36,6 +27,7 @@ _UNEXPECTED_SOURCE: Final = Risk(
     "The source queue’s failures don’t lead here now",
     "Warren follows the headers. Check that the target is where these messages failed.",
 )
+_FEDERATED: Final = "That creates objects on the upstream, and blocks its replays. Exclude warren.replay.* exchanges."
 _MQTT: Final = Risk(
     RiskCode.MQTT,
     "Message fields can be lost",
@@ -53,38 +45,54 @@ class RiskCheck:
         self._target = target
         self._topology = topology
         self._source_queues: set[str] = set()
-        # Pairs of a target queue and the exchange that its replay exchange stands in for.
-        self._routes: set[tuple[str, bytes]] = set()
+        self._replay_exchanges: set[bytes] = set()
+        # For each queue whose route depends on its consumer's retries: the permissions that would allow them, by user.
+        self._asked: defaultdict[str, dict[str, PermissionRow]] = defaultdict(dict)
+        self.refused_queues: set[str] = set()
+        self.unanswered_queues: set[str] = set()
         self._has_amqp10_body = False
         self._has_unexpected_source = False
-        self._get_consumers = cache(_fetch_consumers)
-        self._get_route_risks = cache(lambda *route: list(self._check_route(*route)))
+        self._get_consumers = cache(fetch_consumers)
+        self._get_federation_policy = cache(self._find_federation_policy)
         self._has_amqp10_clients = cache(self._check_clients)
 
-    def add(self, outgoing: Outgoing) -> None:
+    def add(self, outgoing: Outgoing, *, is_sent: bool) -> None:
+        destination = outgoing.destination
+        if destination.asked_queue:
+            self._asked[destination.asked_queue] |= {row.user: row for row in destination.needed_permissions}
+            if destination.held:
+                self.refused_queues.add(destination.asked_queue)
+        if not is_sent:
+            return
         source = outgoing.source
         self._source_queues.add(source.queue)
         if _AMQP10_TYPE in outgoing.properties:
             self._has_amqp10_body = True
         if source.is_unexpected:
             self._has_unexpected_source = self._spec.target.kind in {"own_queue", "origin"}
-        if outgoing.destination.uses_replay_exchange and source.received and len(self._routes) < _MAX_QUEUES:
-            self._routes.add((outgoing.destination.queue, source.received[0]))
+        if destination.unanswered_queue:
+            self.unanswered_queues.add(destination.unanswered_queue)
+        if destination.uses_replay_exchange:
+            self._replay_exchanges.add(destination.exchange)
 
-    def add_unread_messages(self) -> None:
-        """Assume that Warren's exchange stands in for each exchange that a possible target shares with other queues."""
-        spec = self._spec
-        own = load_queue_details(self._source.pk, spec.vhost, [spec.queue])
-        sources = {derive_work_queue_name(spec.queue)}.union(*(one.all_source_queues.names for one in own))
-        targets = {spec.target.queue} if spec.target.queue else sources
-        routes = []
-        for exchange in self._topology.exchanges:
-            bound = {place.name for place in self._topology.router.get_destinations(exchange)}
-            routes += [(queue, exchange.encode()) for queue in bound & targets if exchange and len(bound) > 1]
-        self._routes.update(sorted(routes)[:_MAX_QUEUES])
+    def list_retry_questions(self) -> tuple[RetryQuestion, ...]:
+        place = self._target.pk, self._spec.target_vhost
+        return tuple(
+            RetryQuestion(
+                queue,
+                load_choice(*place, queue, RETRIES),
+                is_held=queue in self.refused_queues,
+                needed_permissions=tuple(rows.values()),
+            )
+            for queue, rows in sorted(self._asked.items())
+        )
 
     def list_risks(self) -> tuple[Risk, ...]:
-        risks = [risk for route in sorted(self._routes) for risk in self._get_route_risks(*route)]
+        risks = [self._describe_unknown_retries(queue) for queue in sorted(self.unanswered_queues)[:_MAX_QUEUES]]
+        policies = sorted(set(map(self._get_federation_policy, self._replay_exchanges)) - {""})
+        risks += [
+            Risk(RiskCode.FEDERATED, f"The policy {name} federates Warren’s exchange", _FEDERATED) for name in policies
+        ]
         if self._has_unexpected_source:
             risks.append(_UNEXPECTED_SOURCE)
         if self._spec.target.kind != "nowhere" and self._uses_amqp10():
@@ -109,45 +117,20 @@ class RiskCheck:
         is_known = amqp10_use.has_amqp10_clients(self._source.pk, spec.vhost, spec.queue, names)
         return is_known or any(one.uses_amqp10 for one in consumers)
 
-    def _check_route(self, queue: str, original: bytes) -> Iterator[Risk]:
-        if queue not in self._topology.queues:
-            return
-        place = self._target, self._spec.target_vhost, queue
-        exchange = name_replay_exchange(queue).decode()
-        users = list_consumer_users(*place, self._get_consumers(*place))
-        access = check_retry_access(*place, original.decode(errors="replace"), users, self._topology.version)
-        answer = load_choice(self._target.pk, self._spec.target_vhost, queue, RETRIES)
-        if access.refused:
-            detail = self._describe_refusal(access.refused, exchange)
-            yield Risk(RiskCode.RETRIES_REFUSED, f"Retries from {queue} can be lost", detail, queue, answer)
-        elif not access.is_complete and (users or not self._spec.fills_idle_target):
-            detail = f"A consumer that retries through the received exchange needs the write permission on {exchange}."
-            title = f"The permissions of {queue}’s consumers are unknown"
-            yield Risk(RiskCode.RETRIES_UNKNOWN, title, detail, queue, answer)
-        if policy := self._find_federation_policy(exchange):
-            detail = "That creates objects on the upstream, and blocks its replays. Exclude warren.replay.* exchanges."
-            yield Risk(RiskCode.FEDERATED, f"The policy {policy} federates Warren’s exchange", detail)
-
-    def _describe_refusal(self, users: Iterable[str], exchange: str) -> str:
-        undo = f"Undo keeps the originals for {KEPT_DAYS} days."
-        return (
-            f"User {', '.join(users)} may write to the original exchange, but not to {exchange}. RabbitMQ refuses a "
-            f"retry that is published there. To allow that, add `|^{re.escape(exchange)}$` to the user’s write "
-            f"permission. {undo if self._spec.keeps_undo else 'Undo will not keep the originals.'}"
+    def _describe_unknown_retries(self, queue: str) -> Risk:
+        kept = "Undo will not keep the originals."
+        if self._spec.keeps_undo:
+            kept = "The originals are kept until someone answers."
+        return Risk(
+            RiskCode.RETRIES_UNKNOWN,
+            f"Warren can’t check whether the consumer of {queue} may publish retries to this route",
+            f"{kept} {describe_how_to_answer(queue)}",
         )
 
-    def _find_federation_policy(self, exchange: str) -> str:
+    def _find_federation_policy(self, name: bytes) -> str:
         topology = self._topology
+        exchange = name.decode()
         policy = find_matching_policy(
             topology.policies.values(), self._spec.target_vhost, exchange, kind="exchange", version=topology.version
         )
         return policy.name if policy and any(key.startswith("federation-upstream") for key in policy.keys) else ""
-
-
-def _fetch_consumers(broker: Broker, vhost: str, queue: str) -> list[Consumer]:
-    """If the request fails, the consumers that polls have seen still count."""
-    try:
-        return list(fetch_queue_record(broker, vhost, queue).consumer_details or ())
-    except BrokerError as error:
-        logger.info("Could not list the consumers of %s: %s", queue, error.detail)
-        return []

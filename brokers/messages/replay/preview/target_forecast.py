@@ -1,34 +1,51 @@
-"""Predicts which messages a replay would hold back because a target queue is down or full."""
+"""Predicts which messages a replay would hold back, or pause at, because a target queue is down or full."""
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import closing
 from typing import TypeVar
 
-from brokers.messages.replay.routing.routes import Route, TargetQueue, describe_full_queue, describe_unavailable_queue
+from brokers.core.units.plurals import format_message_count
+from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST
+from brokers.messages.replay.routing.destination import Destination
+from brokers.messages.replay.routing.paths import MessagePaths
+from brokers.messages.replay.routing.routes import (
+    Route,
+    Routes,
+    TargetQueue,
+    describe_full_queue,
+    describe_unavailable_queue,
+)
+from brokers.messages.replay.sending.target_pacer import HOW_TO_OVERRIDE, TargetPacer
 from brokers.messages.replay.sending.target_probe import FreeSpace, TargetQueueInspector
+from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
+from brokers.topology.reading import Topology
 
 Key = TypeVar("Key")
 
 
 def forecast_unsendable_messages(
-    broker: Broker, vhost: str, groups: Mapping[Key, tuple[Route, int]], size: float
+    broker: Broker, vhost: str, groups: Mapping[Key, tuple[Route, int]], size: float, *, is_paced: bool
 ) -> Counter[tuple[Key, str]]:
     """Predict how many messages a replay would skip because a target queue is down or full.
 
     `groups` maps a key of the caller's choice to a route and its number of messages. `size` is the average message size
     in bytes. The result counts the skipped messages by (key, reason).
 
-    A full queue that has consumers causes no skips, because the replay would wait for it to drain. Raises BrokerError.
+    A full queue causes no skips if it has consumers or the replay `is_paced`, because the replay would wait for it to
+    drain. Raises BrokerError.
     """
     bounded = {
         queue for route, _ in groups.values() for queue in route.queues_needing_capacity_check if not queue.is_stopped
     }
-    rooms = _measure_free_space(broker, vhost, bounded, size)
+    rooms = {} if is_paced else _measure_free_space(broker, vhost, bounded, size)
     held: Counter[tuple[Key, str]] = Counter()
     for key, (route, count) in groups.items():
         down = next((queue for queue in route.queues if queue.is_stopped), None)
@@ -49,6 +66,28 @@ def forecast_unsendable_messages(
     return +held
 
 
+def forecast_pauses(
+    spec: Spec, broker: Broker, topology: Topology, targets: Mapping[str, tuple[Destination, int]], size: float
+) -> tuple[str, ...]:
+    """Return why a paced replay would pause. Raises BrokerError.
+
+    `targets` has each queue's number of messages, and the destination of one. `size` is their average size in bytes.
+    """
+    queues = Routes(topology).get_route_to_queues(targets.keys() & topology.queues.keys()).queues
+    warnings = []
+    with closing(QueueMeter(broker, spec.target_vhost, "Warren: dry run")) as meter:
+        pacer = TargetPacer(spec, meter, MessagePaths(topology), names_queues=True)
+        limited = [queue for queue in queues if pacer.can_lose_messages(queue, targets[queue.name][0])]
+        for queue in limited[:ASKED_AT_MOST]:
+            destination, count = targets[queue.name]
+            room = pacer.measure_free_space(queue, destination, math.ceil(size))
+            fitting = room.count_messages_that_fit(count, size)
+            if fitting < count and not room.wait_s:
+                when = f"after {format_message_count(fitting)}" if fitting else "before it sends to this queue"
+                warnings.append(f"The replay would pause {when}. {room.reason} {HOW_TO_OVERRIDE}")
+    return tuple(warnings)
+
+
 def _measure_free_space(
     broker: Broker, vhost: str, queues: set[TargetQueue], size: float
 ) -> dict[TargetQueue, FreeSpace]:
@@ -58,4 +97,4 @@ def _measure_free_space(
     with connect(get_amqp_address(broker, vhost), "Warren: dry run") as connection:
         probe = TargetQueueInspector(broker, vhost, connection)
         rooms = {queue: probe.measure_free_space(queue, size) for queue in queues}
-    return {queue: room for queue, room in rooms.items() if not room.may_grow}
+    return {queue: room for queue, room in rooms.items() if not room.wait_s}

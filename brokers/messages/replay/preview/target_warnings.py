@@ -28,19 +28,21 @@ from brokers.topology.reading import Topology, fetch_topology
 ASKED_AT_MOST = 20
 
 
-def add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
-    """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
-    # Assume that the unexamined messages take the same routes.
+def extrapolate_counts(report: DryRun, spec: Spec) -> Counter[str]:
+    """Count the messages for each target queue, assuming that the unexamined ones take the same routes."""
     scale = report.total / report.examined if report.examined else 1
     for most in (spec.first, len(spec.select.digests)):
         if most and report.chosen:
             scale = min(scale, most / report.chosen)
-    reached = [
-        (topology.queues[name], round(way.count * max(1, scale)))
-        for way in report.go
-        for name in way.queues
-        if name in topology.queues
-    ]
+    counts: Counter[str] = Counter()
+    for way in report.go:
+        counts.update(dict.fromkeys(way.queues, round(way.count * max(1, scale))))
+    return counts
+
+
+def add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
+    """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
+    reached = [(topology.queues[name], count) for name, count in extrapolate_counts(report, spec).items()]
     return replace(report, full=describe_overflows(broker, vhost, reached, report.size))
 
 

@@ -23,8 +23,12 @@ from brokers.rabbitmq.dead_letters.deaths import (
 )
 from brokers.rabbitmq.libraries import generic
 from brokers.rabbitmq.libraries.base import Message
-from brokers.rabbitmq.libraries.failures import find_library_record, find_origin, restore_original_exchange
-from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
+from brokers.rabbitmq.libraries.failures import (
+    find_library_record,
+    find_origin,
+    is_replay_route,
+    restore_original_route,
+)
 
 # An exchange and a routing key.
 Address = tuple[bytes, bytes]
@@ -54,8 +58,8 @@ class Claims:
 def read_claims(message: Message) -> Claims:
     sent_to = message.get_text(SENT_TO)
     record = find_library_record(message)
-    if record and record.exchange.startswith(REPLAY_EXCHANGE_PREFIX.encode()):
-        record = restore_original_exchange(replace(record, queue=record.queue or sent_to), message)
+    if record and is_replay_route(record):
+        record = restore_original_route(replace(record, queue=record.queue or sent_to), message)
     first_address = message.get_bytes(FIRST_EXCHANGE), message.get_bytes(FIRST_KEY)
     has_first_address = FIRST_KEY in message.headers and max(map(len, first_address)) < 256
     deaths = _read_deaths(message, DEATH) or _read_deaths(message, b"x-opt-deaths")
@@ -78,7 +82,7 @@ def read_claims(message: Message) -> Claims:
 def _read_deaths(message: Message, header: bytes) -> tuple[Origin, ...]:
     if header not in message.headers:
         return ()
-    return tuple(restore_original_exchange(death, message) for death in _parse_deaths(message.headers[header]))
+    return tuple(restore_original_route(death, message) for death in _parse_deaths(message.headers[header]))
 
 
 @lru_cache(maxsize=256)

@@ -2,7 +2,7 @@
 
 A replay exchange is a fanout exchange that is bound to one queue, so that it delivers any routing key to that queue
 alone. It outlives the replay, because a consumer may retry through the exchange that it received a message from.
-RabbitMQ deletes it with the queue.
+RabbitMQ deletes it with the queue. The same holds for a private key, which Warren binds on an application's exchange.
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from hashlib import blake2b
-from typing import Final
+from typing import Final, Literal
 
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay.routing.claims import Address
+from brokers.messages.replay.routing.destination import Destination
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
@@ -32,12 +33,15 @@ _HOW_TO_PERMIT: Final = (
 )
 _AT_LIMIT: Final = "Warren’s exchange would exceed cluster_exchange_limit. Delete an unused one, or raise the limit."
 
+OnDeclare = Callable[[Literal["exchanges", "bindings"], str], None]
+
 
 class ExchangeLimitError(ReplayError):
     """RabbitMQ reports this limit only by refusing a declaration, so a dry run can't find it."""
 
 
-def name_replay_exchange(queue: str) -> bytes:
+def name_replay_route(queue: str) -> bytes:
+    """Return the name of a queue's replay exchange, which is also its private key."""
     name = (REPLAY_EXCHANGE_PREFIX + queue).encode()
     if len(name) <= _MAX_NAME_BYTES:
         return name
@@ -48,15 +52,16 @@ def name_replay_exchange(queue: str) -> bytes:
 class TargetExchanges:
     """A vhost's exchanges, as the management user can use them. The methods cache their answers and raise BrokerError.
 
-    `on_declare` is called before a replay exchange is declared.
+    `on_declare` is called with "exchanges" or "bindings" and a description, before Warren declares one.
     """
 
     def __init__(
-        self, connection: Connection, topology: Topology | None = None, on_declare: Callable[[str], None] | None = None
+        self, connection: Connection, topology: Topology | None = None, on_declare: OnDeclare | None = None
     ) -> None:
         self.exists = cache(self._exists)
         self.find_obstacle = cache(self._find_obstacle)
-        self.set_up_replay_exchange = cache(self._set_up_replay_exchange)
+        self._ensure_replay_exchange = cache(self._set_up_replay_exchange)
+        self._ensure_private_key = cache(self._bind_private_key)
         self._topology = topology or Topology({}, {}, ())
         self._on_declare = on_declare
         self._get_channel = connection.get_request_channel
@@ -80,6 +85,37 @@ class TargetExchanges:
         permitted.add(key)
         return True
 
+    def may_bind_private_key(self, exchange: bytes, queue: str) -> bool:
+        """Return whether Warren may bind a queue's private key and publish with it. This changes nothing."""
+        key = name_replay_route(queue)
+        try:
+            with suppress(NotFoundError):
+                self._get_channel().unbind_queue(queue.encode(), exchange, key + _UNUSED)
+        except BrokerError as error:
+            if isinstance(error, ForbiddenError) or error.status == _RESOURCE_LOCKED:
+                return False
+            raise
+        return self.may_publish((exchange, key))
+
+    def set_up_route(self, destination: Destination) -> bool:
+        """Declare what one of Warren's own routes needs. Return False if the queue is missing or exclusive.
+
+        Raises ExchangeLimitError.
+        """
+        if destination.uses_private_key:
+            return self._ensure_private_key(destination.exchange, destination.queue)
+        return self._ensure_replay_exchange(destination.queue)
+
+    def _bind_private_key(self, exchange: bytes, queue: str) -> bool:
+        key = name_replay_route(queue)
+        if self._on_declare:
+            self._on_declare("bindings", f"{exchange.decode(errors='replace')} → {queue}, key {key.decode()}")
+        try:
+            self._get_channel().bind_queue(queue.encode(), exchange, key)
+        except NotFoundError:
+            return False
+        return True
+
     def _exists(self, exchange: bytes) -> bool:
         if not exchange:
             return True
@@ -95,7 +131,7 @@ class TargetExchanges:
 
     def _find_obstacle(self, queue: str) -> str:
         """Return why the queue's replay exchange can't be used or declared, and what to do. This changes nothing."""
-        exchange = name_replay_exchange(queue)
+        exchange = name_replay_route(queue)
         name = exchange.decode()
         router = self._topology.router
         if self._is_set_up(queue):
@@ -121,11 +157,7 @@ class TargetExchanges:
         return ""
 
     def _set_up_replay_exchange(self, queue: str) -> bool:
-        """Declare and bind the queue's replay exchange. Return False if the queue is missing or exclusive.
-
-        Raises ExchangeLimitError.
-        """
-        exchange = name_replay_exchange(queue)
+        exchange = name_replay_route(queue)
         if self._is_set_up(queue):
             return self.exists(exchange)
         if self._topology.queues and queue not in self._topology.queues:
@@ -145,7 +177,7 @@ class TargetExchanges:
         if self._is_at_limit:
             raise ExchangeLimitError(_AT_LIMIT)
         if self._on_declare:
-            self._on_declare(exchange.decode())
+            self._on_declare("exchanges", exchange.decode())
         try:
             self._get_channel().declare_auto_delete_fanout(exchange)
         except BrokerError as error:
@@ -155,7 +187,7 @@ class TargetExchanges:
             raise ExchangeLimitError(_AT_LIMIT) from error
 
     def _is_set_up(self, queue: str) -> bool:
-        name = name_replay_exchange(queue).decode()
+        name = name_replay_route(queue).decode()
         router = self._topology.router
         bound = {(place.name, place.is_queue) for place in router.get_destinations(name)}
         return router.get_exchange_type(name) == "fanout" and bound == {(queue, True)}

@@ -15,8 +15,10 @@ from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermis
 from brokers.rabbitmq.libraries.base import build_queue_origin
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name, is_delay_queue
 from brokers.rabbitmq.libraries.failures import is_rejection
-from brokers.rabbitmq.own_queues import is_replay_exchange
+from brokers.rabbitmq.own_queues import is_private_key, is_replay_exchange
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.stored_details import load_queue_details
 from brokers.topology.reading import Topology, fetch_topology
 
 
@@ -30,6 +32,8 @@ class Source:
     received: Address | None = None
     # The headers seem to be inherited, or name two queues that both fit.
     has_conflict: bool = False
+    # The message is a dead letter, as opposed to part of a work queue's backlog.
+    has_failed: bool = False
     # The x-warren-* headers describe another message.
     has_inherited_headers: bool = False
     # The consumer published the message to the dead-letter queue itself.
@@ -51,10 +55,18 @@ class _Support(IntEnum):
 class SourceFinder:
     """Finds the source queues of the messages in the dead-letter queue `queue`.
 
-    `target_topology` is needed only if the replay publishes to another vhost.
+    `target_topology` is needed only if the replay publishes to another vhost. If Warren has stored the messages,
+    `archived_from` is what polls have seen of their queue.
     """
 
-    def __init__(self, queue: str, topology: Topology, target_topology: Topology | None = None) -> None:
+    def __init__(
+        self,
+        queue: str,
+        topology: Topology,
+        target_topology: Topology | None = None,
+        archived_from: QueueDetail | None = None,
+    ) -> None:
+        self._archived_from = archived_from
         self.paths = MessagePaths(topology)
         self.target_paths = MessagePaths(target_topology) if target_topology else self.paths
         self.is_local = target_topology is None
@@ -65,9 +77,11 @@ class SourceFinder:
 
     def has_failed(self, origin: Origin | None) -> bool:
         """Return whether a message is a dead letter, as opposed to part of a work queue's backlog."""
-        if origin is not None and origin.died and origin.queue != self._queue:
+        if self.paths.is_dead_letter_queue(self._queue):
             return True
-        return self.paths.is_dead_letter_queue(self._queue)
+        if origin is None or not origin.died or origin.queue == self._queue:
+            return False
+        return origin.reason != "expired" or not self._is_delay_queue(origin.queue)
 
     def is_parking(self, address: Address) -> bool:
         """Return whether publishing here only stores a message elsewhere, so that it should keep its failure."""
@@ -81,6 +95,23 @@ class SourceFinder:
         return self._build_source(claims, origin, origin.queue, has_conflict=False)
 
     def _check_claims(self, claims: Claims) -> Source:
+        source = self._find_failure(claims)
+        if not self._was_archived_from_work_queue(claims, source):
+            return source
+        origin = source.origin if source.origin and not source.origin.died else None
+        return Source(origin, self._queue, self._find_arrival_address(claims))
+
+    def _was_archived_from_work_queue(self, claims: Claims, source: Source) -> bool:
+        detail = self._archived_from
+        if detail is None or detail.is_dead_letter_queue or self.paths.is_dead_letter_queue(self._queue):
+            return False
+        if not source.has_failed:
+            return True
+        # A work queue's messages can have inherited a failure. Those that Warren parked here have their own.
+        is_processed = bool(detail.last_clients or self.paths.get_dead_letter_address(self._queue, b""))
+        return is_processed and claims.sent_to != self._queue
+
+    def _find_failure(self, claims: Claims) -> Source:
         death = self._choose_death(claims)
         record = self._interpret_topic(claims.record)
         if death is None or not death.queue:
@@ -125,10 +156,11 @@ class SourceFinder:
         last = next(iter(claims.deaths), None)
         by_broker = last and self.paths.get_dead_letter_address(last.queue, last.routing_key) == claims.arrival
         return Source(
-            self._restore_delayed_route(claims, origin, queue),
+            origin,
             queue,
             received,
             has_conflict,
+            has_failed=self.has_failed(origin),
             has_inherited_headers=self._has_inherited_headers(claims, queue, received),
             was_republished=not by_broker and self.has_failed(origin),
             is_uncertain=self._is_uncertain(claims, origin, queue),
@@ -200,13 +232,6 @@ class SourceFinder:
                 return step
         return death
 
-    def _restore_delayed_route(self, claims: Claims, origin: Origin | None, queue: str) -> Origin | None:
-        """Return the origin with the address of the first publish, if that went through a delay queue."""
-        first = claims.origin
-        if origin is None or first is None or first.queue != queue or first.route == origin.route:
-            return origin
-        return first if queue in self.paths.iter_reachable(first.route) else origin
-
     def _find_next_queues(self, death: Origin) -> frozenset[str]:
         return self.paths.find_dead_letter_receivers(death.queue, death.routing_key)
 
@@ -262,7 +287,7 @@ class SourceFinder:
             return receivers
         if self._related:
             return receivers & self._related
-        if derive_work_queue_name(self._queue) and receivers & self._queues_with_error_queue:
+        if derive_work_queue_name(self._queue) and receivers & self.paths.queues_with_error_queue:
             # The source queue was deleted, and only other subscribers are left.
             return set()
         return receivers
@@ -309,7 +334,12 @@ class SourceFinder:
     def _fails_elsewhere(self, queue: str, key: bytes) -> bool:
         """Return whether an unrelated queue has its own place for failures. A retry loop is none."""
         reached = set(self.paths.iter_reachable(self.paths.get_dead_letter_address(queue, key)))
-        return queue in self._queues_with_error_queue or (bool(reached) and queue not in reached)
+        return queue in self.paths.queues_with_error_queue or (bool(reached) and queue not in reached)
+
+    def _is_delay_queue(self, name: str) -> bool:
+        """A delay queue with x-expires is often gone, so its name counts too."""
+        is_gone = name not in self._topology.queues
+        return self.paths.is_delay_queue(name) or (is_gone and is_named_like_delay_queue(name))
 
     def _is_work_queue(self, name: str) -> bool:
         if name in self._namesakes:
@@ -328,18 +358,11 @@ class SourceFinder:
         feeders = sources.names if sources else ()
         return self._namesakes | {name for name in feeders if not is_delay_queue(name)}
 
-    @cached_property
-    def _queues_with_error_queue(self) -> set[str]:
-        return set(map(derive_work_queue_name, self._topology.queues))
-
     # What the consumer received
 
     def _find_received_address(self, claims: Claims, origin: Origin | None, queue: str) -> Address | None:
         if not self.has_failed(origin):
-            was_moved = claims.first_address is not None and claims.sent_to in {"", self._queue}
-            exchange = claims.arrival[0].decode(errors="replace")
-            is_direct = not exchange or is_replay_exchange(exchange)
-            return claims.first_address if was_moved and is_direct else claims.arrival
+            return self._find_arrival_address(claims)
         direct = b"", queue.encode()
         if origin is not None and origin.has_exchange and origin.died and origin.route != direct:
             return origin.route
@@ -355,6 +378,14 @@ class SourceFinder:
         if origin is not None and origin.has_exchange and origin.died:
             return direct
         return self._infer_address_from_bindings(claims, origin, queue)
+
+    def _find_arrival_address(self, claims: Claims) -> Address:
+        """Return how a message reached the queue that it is in, or would have if Warren hadn't sent it there."""
+        exchange, key = (part.decode(errors="replace") for part in claims.arrival)
+        is_direct = not exchange or is_replay_exchange(exchange) or is_private_key(key)
+        if claims.first_address and claims.sent_to in {"", self._queue} and is_direct:
+            return claims.first_address
+        return claims.arrival
 
     def _infer_address_from_bindings(self, claims: Claims, origin: Origin | None, queue: str) -> Address | None:
         """Return the address of a message that records no exchange, if one of the queue's bindings matches its key."""
@@ -390,13 +421,15 @@ def _get_only(names: set[str] | frozenset[str]) -> str:
 def load_source_finder(source: Broker, spec: Spec, target_topology: Topology) -> SourceFinder:
     """Return a replay's source finder, fetching the source's topology if the target's differs. Raises BrokerError."""
     target = spec.target
+    archived_from = None
+    if spec.from_archive:
+        archived_from = next(iter(load_queue_details(source.pk, spec.vhost, [spec.queue])), QueueDetail())
     if target.vhost in {None, spec.vhost} and target.broker_id in {None, source.pk}:
-        return SourceFinder(spec.queue, target_topology)
-    if target.kind in {"own_queue", "origin"} or target.keep_routing_key:
-        try:
-            return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology)
-        except (NotFoundError, ForbiddenError, NoVhostPermissionsError):
-            # An archive outlives its vhost.
-            if not spec.from_archive:
-                raise
+        return SourceFinder(spec.queue, target_topology, archived_from=archived_from)
+    try:
+        return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology, archived_from)
+    except (NotFoundError, ForbiddenError, NoVhostPermissionsError):
+        # An archive outlives its vhost, and a named target needs no source queue.
+        if not spec.from_archive and target.kind in {"own_queue", "origin"}:
+            raise
     return SourceFinder(spec.queue, Topology({}, {}, ()), target_topology)

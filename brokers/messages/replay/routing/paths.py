@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import cached_property, lru_cache
 
-from brokers.messages.queues.free_space import get_limits_that_reject_messages
 from brokers.messages.replay.routing.claims import Address
 from brokers.rabbitmq.dead_letters.queues import is_named_like_dead_letter_queue
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
+from brokers.rabbitmq.libraries.catalog import is_delay_queue as is_library_delay_queue
+from brokers.rabbitmq.management.structs import Binding
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
-from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.rabbitmq.routing.keys import BudgetSpentError, StepBudget, build_literal_routing_key
 from brokers.topology.reading import Topology
 
 _CACHED = 1024
+# Other exchange types route by headers or by chance, or have side effects such as a delay.
+_PREDICTABLE_TYPES = frozenset({"direct", "topic", "fanout"})
 
 
 class MessagePaths:
@@ -51,10 +54,52 @@ class MessagePaths:
                     seen.add(following)
                     pending.append(following)
 
-    def can_reject_when_full(self, queue: str) -> bool:
+    def reaches_only(self, address: Address, queue: str) -> bool:
+        """Return whether clients can publish to an address, and it certainly delivers to this queue alone."""
+        if self.find_receivers(address) != {queue}:
+            return False
         topology = self.topology
-        policies = VhostPolicies(tuple(topology.policies.values()), topology.operator_policies, topology.version)
-        return bool(get_limits_that_reject_messages(policies.apply_to_queue(topology.queues[queue])))
+        exchange, key = (part.decode(errors="replace") for part in address)
+        hops = topology.router.trace_route(exchange, [key])
+        names = {exchange, *(hop.place.name for hop in hops if not hop.place.is_queue)}
+        if topology.router.is_internal(exchange) or not names <= topology.exchanges.keys():
+            return False
+        return all(topology.exchanges[name].type in _PREDICTABLE_TYPES for name in names)
+
+    def could_bind_privately(self, address: Address, queue: str) -> bool:
+        """Return whether an address would reach only this queue, once the queue is bound with its key."""
+        exchange, key = (part.decode(errors="replace") for part in address)
+        if {"*", "#"} & set(key.split(".")):
+            return False
+        binding = Binding(source=exchange, destination=queue, destination_type="queue", routing_key=key)
+        bound = replace(self.topology, bindings=(*self.topology.bindings, binding))
+        return MessagePaths(bound).reaches_only(address, queue)
+
+    def is_delay_queue(self, name: str) -> bool:
+        """Return whether a queue only holds messages until its TTL passes them on to be processed."""
+        settings = self.topology.dead_letter_settings_by_queue
+        routes = self.topology.dead_letter_routes
+        if name in routes.waiting or is_library_delay_queue(name):
+            return True
+        following = routes.targets.get(name, ())
+        if not following or not settings[name].expires or self.is_dead_letter_queue(name):
+            return False
+        stores_dead_letters = any(
+            one in routes.dead_letter_queues or one in routes.ordinary_queues for one in following
+        )
+        return not stores_dead_letters and not any(settings[one].expires for one in following)
+
+    def keeps_rejections(self, queue: str, key: bytes) -> bool:
+        """Return whether a message that fails in a queue reaches another one."""
+        is_dead_lettered = self.get_dead_letter_address(queue, key) and self.find_dead_end(queue, key) is None
+        return bool(is_dead_lettered) or queue in self.queues_with_error_queue
+
+    def list_bound_exchanges(self, queue: str) -> list[bytes]:
+        return [name.encode() for name in sorted(self._exchanges_by_queue[queue])]
+
+    @cached_property
+    def queues_with_error_queue(self) -> set[str]:
+        return set(map(derive_work_queue_name, self.topology.queues))
 
     def find_dead_end(self, queue: str, key: bytes) -> tuple[str, Address] | None:
         """Return the queue and the dead-letter address at which RabbitMQ would drop a message that `queue` rejects."""

@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from functools import lru_cache
 from typing import Final
 
 from brokers.messages.errors import ReplayError
 from brokers.messages.groups import compute_group
-from brokers.messages.identity import compute_digest, hash_message
+from brokers.messages.identity import hash_message
 from brokers.messages.publishing.property_checks import check_message
 from brokers.messages.publishing.publisher import fetch_publish_rules
 from brokers.messages.queues.free_space import QueueFullError, fetch_queue_capacity
 from brokers.messages.reading.queue_lock import QueueLock
 from brokers.messages.replay.preparing.outgoing import Outgoing
+from brokers.messages.replay.preparing.preparation import build_destination_chooser
+from brokers.messages.replay.routing.claims import read_claims
+from brokers.messages.replay.routing.destination import Destination
+from brokers.messages.replay.routing.exchanges import TargetExchanges
+from brokers.messages.replay.routing.origin import Source, SourceFinder
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, build_origin_headers
-from brokers.rabbitmq.libraries import records_origin
+from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, FIRST_USER, build_origin_headers
+from brokers.rabbitmq.libraries import read_message, records_origin
+from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
@@ -32,39 +40,67 @@ class PutBackPreparer:
 
     deletes = False
 
-    def __init__(self, broker: Broker, spec: Spec, frame_max: int) -> None:
-        self._queue = spec.queue.encode()
+    def __init__(
+        self, broker: Broker, spec: Spec, sources: SourceFinder, exchanges: TargetExchanges, frame_max: int
+    ) -> None:
+        self._queue = spec.queue
+        self._sources = sources
         self._rules = fetch_publish_rules(broker, get_amqp_address(broker, spec.vhost).username)
+        self._keeps_deaths = parse_major_minor_version(self._rules.version) >= (4, 0)
         self._frame_max = frame_max
+        chooser = build_destination_chooser(spec, broker, sources, exchanges)
+        self._choose_destination = lru_cache(maxsize=1024)(chooser.choose)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
+        """Raises BrokerError if a permission check fails."""
         del number, key
-        outgoing = Outgoing(b"", self._queue, message.properties, key=b"", replays=0, delivery_count=None)
+        outgoing = Outgoing(b"", self._queue.encode(), message.properties, key=b"", replays=0, delivery_count=None)
         try:
-            properties = self._record_origin(message)
+            outgoing.source = self._find_source(message)
+            destination = self._choose_destination(outgoing.source, (message.exchange, message.routing_key))
+            properties = self._record_changes(message, outgoing.source, destination)
             outgoing.message_id = get_text_property(properties, "message_id") or b""
         except CodecError as error:
             outgoing.held = f"The headers can't be read: {error}"
             return outgoing
-        checked = check_message(RawMessage(b"", self._queue, properties, message.body), self._rules, self._frame_max)
-        outgoing.properties = checked.properties
-        outgoing.held = checked.refusal
-        digest = compute_digest(b"", self._queue, checked.properties, message.body)
-        outgoing.is_unchanged = digest == hash_message(message)
+        restored = RawMessage(destination.exchange, destination.routing_key, properties, message.body)
+        checked = check_message(restored, self._rules, self._frame_max, keeps_deaths=self._keeps_deaths)
+        restored = replace(restored, properties=checked.properties)
+        outgoing.destination = destination
+        outgoing.exchange = restored.exchange
+        outgoing.routing_key = restored.routing_key
+        outgoing.properties = restored.properties
+        outgoing.held = destination.held or checked.refusal
+        outgoing.is_unchanged = hash_message(restored) == hash_message(message)
         return outgoing
 
     def has_sent(self, message: Delivery) -> bool:
         del message
         return False
 
-    def _record_origin(self, message: Delivery) -> bytes:
-        """Publishing directly to the queue changes the exchange and routing key, so add them as headers."""
-        address = (message.exchange, message.routing_key)
-        is_moved = address != (b"", self._queue) and not records_origin(message.properties)
-        added = dict(build_origin_headers(*address) if is_moved else {})
-        group = compute_group(message.properties, message.body)
-        if group.reason:
+    def _find_source(self, message: Delivery) -> Source:
+        """A work queue's message returns to its consumer. A dead letter only returns to where it was stored."""
+        arrival = message.exchange, message.routing_key
+        if self._sources.paths.is_dead_letter_queue(self._queue):
+            return Source(None, "", arrival)
+        source = self._sources.check_claims(read_claims(read_message(message.properties, message.body, None, *arrival)))
+        return Source(None, "", arrival) if source.has_failed else Source(None, self._queue, source.received)
+
+    def _record_changes(self, message: Delivery, source: Source, destination: Destination) -> bytes:
+        """Add a header for each value that publishing changes or removes."""
+        added: dict[bytes, Field] = {}
+        received = source.received or destination.address
+        is_rerouted = received != (destination.exchange, destination.routing_key)
+        # A consumer's next rejection replaces the route in x-death.
+        if is_rerouted and (source.queue or not records_origin(message.properties)):
+            added |= build_origin_headers(*received)
+        if not self._keeps_deaths and (group := compute_group(message.properties, message.body)).reason:
             added[FAILED_IN] = Field("S", f"{group.reason}:{group.source_queue}".encode())
+        user = get_text_property(message.properties, "user_id")
+        if user is not None and not self._rules.accepts_user(user):
+            added[FIRST_USER] = Field("S", user)
+        if not added and b"CC" not in message.properties:
+            return message.properties
         return edit_properties(message.properties, drop_headers=_COPIES, set_headers=added)
 
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay.preparing.outgoing import MessagePreparer
 from brokers.messages.replay.preparing.preparation import build_message_preparer
 from brokers.messages.replay.routing.claims import Address
-from brokers.messages.replay.routing.exchanges import TargetExchanges
-from brokers.messages.replay.routing.origin import SourceFinder
+from brokers.messages.replay.routing.exchanges import OnDeclare, TargetExchanges
+from brokers.messages.replay.routing.origin import load_source_finder
 from brokers.messages.replay.spec import HOLD_NONE, Spec, Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
@@ -21,15 +21,16 @@ from brokers.topology.reading import fetch_topology, get_possibly_stale_topology
 
 
 def count_by_source_queue(
-    broker: Broker, vhost: str, queue: str, messages: Iterable[tuple[Delivery, int]]
+    broker: Broker, vhost: str, queue: str, messages: Iterable[tuple[Delivery, int]], *, is_archive: bool = False
 ) -> Counter[str]:
     """Sum up (message, count) pairs. An unknown or contradicted source is "". Raises BrokerError."""
+    spec = Spec(vhost, queue, target=Target("own_queue"), from_archive=is_archive)
     preparer = MessagePreparer(
-        Target("own_queue"),
+        spec.target,
         "",
         hold_after=HOLD_NONE,
         impersonates=False,
-        sources=SourceFinder(queue, get_possibly_stale_topology(broker, vhost)),
+        sources=load_source_finder(broker, spec, get_possibly_stale_topology(broker, vhost)),
         reader=load_content_reader(queue),
     )
     counts: Counter[str] = Counter()
@@ -39,19 +40,19 @@ def count_by_source_queue(
     return counts
 
 
-def set_up_route(broker: Broker, spec: Spec, message: Delivery, on_declare: Callable[[str], None]) -> Address:
-    """Return where a replay within the vhost would publish a message, declaring a replay exchange if it needs one.
+def set_up_route(broker: Broker, spec: Spec, message: Delivery, on_declare: OnDeclare) -> Address:
+    """Return where a replay within the vhost would publish a message, declaring what that route needs.
 
     Raises BrokerError, or ReplayError if the replay would hold the message.
     """
     topology = fetch_topology(broker, spec.vhost)
     with connect(get_amqp_address(broker, spec.vhost), "Warren: set up route") as connection:
         exchanges = TargetExchanges(connection, topology, on_declare)
-        preparer = build_message_preparer(spec, broker, SourceFinder(spec.queue, topology), exchanges)
+        preparer = build_message_preparer(spec, broker, load_source_finder(broker, spec, topology), exchanges)
         outgoing = preparer.prepare(message, "")
         if outgoing.held:
             raise ReplayError(outgoing.held)
         destination = outgoing.destination
-        if destination.uses_replay_exchange and not exchanges.set_up_replay_exchange(destination.queue):
+        if destination.is_own_route and not exchanges.set_up_route(destination):
             raise ReplayError("The message was not routed to any queue. Check the target.")
     return outgoing.exchange, outgoing.routing_key

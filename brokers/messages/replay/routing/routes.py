@@ -13,6 +13,7 @@ from functools import cached_property
 
 from brokers.messages.peek.planning import STOPPED_STATES
 from brokers.messages.queues.free_space import (
+    get_length_limits,
     get_limits_that_reject_messages,
     has_dead_letter_exchange,
     uses_reject_publish_dlx,
@@ -31,7 +32,7 @@ class TargetQueue:
     """A queue that a replay publishes to.
 
     `limits` holds the length limits at which the queue rejects new messages. `dead_letters` is true if the queue
-    dead-letters those rejected messages.
+    dead-letters those rejected messages. `capacity` holds the length limits, whatever happens beyond them.
     """
 
     name: str
@@ -39,6 +40,13 @@ class TargetQueue:
     limits: Mapping[str, int] = field(default_factory=dict, compare=False)
     dead_letters: bool = False
     has_dead_letter_exchange: bool = False
+    capacity: Mapping[str, int] = field(default_factory=dict, compare=False)
+    ttl_ms: int | None = None
+    # RabbitMQ deletes the queue once it has been unused for this long.
+    unused_ms: int | None = None
+
+    def describe_capacity(self) -> str:
+        return ", ".join(f"{name} {most:,}" for name, most in self.capacity.items())
 
 
 @dataclass(frozen=True, eq=False)
@@ -79,8 +87,8 @@ class Routes:
         self._queues: dict[str, TargetQueue] = {}
 
     def get_route(self, outgoing: Outgoing) -> Route:
-        if outgoing.destination.uses_replay_exchange:
-            # The exchange can be newer than the topology.
+        if outgoing.destination.is_own_route:
+            # The route can be newer than the topology.
             queue = outgoing.destination.queue
             return self.get_route_to_queues([queue] if queue in self.topology.queues else [])
         if self._reads_headers and outgoing.exchange:
@@ -111,12 +119,17 @@ class Routes:
     def _get_target_queue(self, name: str) -> TargetQueue:
         if name not in self._queues:
             queue = self._policies.apply_to_queue(self.topology.queues[name])
+            settings = self.topology.dead_letter_settings_by_queue[name]
             self._queues[name] = TargetQueue(
                 name,
                 is_stopped=queue.state in STOPPED_STATES,
                 limits=get_limits_that_reject_messages(queue),
                 dead_letters=uses_reject_publish_dlx(queue),
                 has_dead_letter_exchange=has_dead_letter_exchange(queue),
+                # A stream's limits are its retention.
+                capacity={} if queue.type == "stream" else get_length_limits(queue),
+                ttl_ms=settings.ttl_ms,
+                unused_ms=settings.unused_ms,
             )
         return self._queues[name]
 
@@ -128,7 +141,7 @@ def describe_unavailable_queue(queue: TargetQueue) -> str:
 
 def describe_full_queue(queue: TargetQueue) -> str:
     """Return the explanation shown to users when messages are held back because a target queue is full."""
-    limits = ", ".join(f"{name} {most:,}" for name, most in queue.limits.items())
+    limits = queue.describe_capacity()
     copy = "dead-letter a copy" if queue.dead_letters else "still deliver it to the other queues"
     return (
         f"Queue {queue.name} is at its limit ({limits}). RabbitMQ would reject each message over the limit and "

@@ -3,16 +3,21 @@
 RabbitMQ would nack such a message but still deliver it to its other target queues. To avoid this, the replay waits for
 the queue to recover, and skips the message after a timeout. If a message is nacked despite these checks, the replay
 stops sending to that set of queues.
+
+A replay with a `TargetPacer` also waits for a queue that would drop a message, and pauses instead of skipping.
 """
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 
 from brokers.core import clock
+from brokers.messages.errors import ReplayPausedError
 from brokers.messages.replay.recovery.ledger import MessageOutcome
-from brokers.messages.replay.routing.routes import Route, Routes, describe_full_queue, describe_unavailable_queue
+from brokers.messages.replay.routing.routes import Route, Routes, TargetQueue, describe_unavailable_queue
 from brokers.messages.replay.sending.batch import ReplayMessage
+from brokers.messages.replay.sending.target_pacer import HOW_TO_OVERRIDE, TargetPacer
 from brokers.messages.replay.sending.target_probe import FreeSpace, TargetQueueInspector
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
@@ -20,9 +25,10 @@ from brokers.topology.reading import Topology, fetch_topology
 
 logger = logging.getLogger(__name__)
 
-# How long a replay waits for a queue that is down, and for consumers to make room in a full one.
+# How long a replay waits for a queue that is down.
 DOWN_AT_MOST_S = 75.0
-FULL_AT_MOST_S = 10.0
+# A paced replay waits all the time, so only a longer wait is worth reporting.
+_REPORT_AFTER_S = 3.0
 _RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
 AFTER_NACK = "RabbitMQ rejected an earlier message on this route. The rejected message may still have reached a queue."
 
@@ -48,12 +54,13 @@ class TargetAvailabilityGuard:
     During a delay, `waits_for` holds an explanation for the user.
     """
 
-    def __init__(self, routes: Routes, probe: TargetQueueInspector) -> None:
+    def __init__(self, routes: Routes, probe: TargetQueueInspector, pacer: TargetPacer | None) -> None:
         self.waits_for = ""
         # How many messages a nack has put in doubt, and whether any were held back.
         self.doubts = 0
         self.has_held_back = False
         self._routes, self._probe = routes, probe
+        self._pacer = pacer
         self._running: set[Route] = set()
         self._nacked: set[Route] = set()
         self._down: set[Route] = set()
@@ -70,12 +77,13 @@ class TargetAvailabilityGuard:
         the batch but not published.
 
         Pass `idle=True` if no published messages are awaiting confirms, because queue lengths can be measured reliably
-        only then. Raises BrokerError.
+        only then. Raises BrokerError or ReplayPausedError.
         """
         if message.outcome is not MessageOutcome.INTENT:
             return True
         route = self._routes.get_route(message.outgoing)
-        if route in self._running and not route.queues_needing_capacity_check:
+        limited = self._list_limited_queues(route, message)
+        if route in self._running and not limited:
             self._admit(message, route)
             self.waits_for = ""
             return True
@@ -83,7 +91,7 @@ class TargetAvailabilityGuard:
             route not in self._closed
             and clock.monotonic() >= self._recheck_at
             and self._is_route_available(route, idle=idle)
-            and self._has_capacity(route, len(message.body), idle=idle)
+            and self._has_capacity(route, limited, message, idle=idle)
         )
         if route in self._closed:
             message.outcome, message.entry.note = MessageOutcome.HELD, self._closed[route]
@@ -110,7 +118,19 @@ class TargetAvailabilityGuard:
         # A route that needs no check still uses up the space that other routes count on.
         for queue in route.queues:
             if queue.name in self._rooms:
-                self._rooms[queue.name].reserve(1, len(message.body))
+                size = self._measure_size(message)
+                self._rooms[queue.name].reserve(1, size)
+                if self._pacer:
+                    self._pacer.record_sent(queue, size)
+
+    def _list_limited_queues(self, route: Route, message: ReplayMessage) -> Sequence[TargetQueue]:
+        if self._pacer is None:
+            return route.queues_needing_capacity_check
+        return [queue for queue in route.queues if self._pacer.can_lose_messages(queue, message.outgoing.destination)]
+
+    def _measure_size(self, message: ReplayMessage) -> int:
+        """Some queues count a message's properties too. The pacer must never exceed a limit, so it assumes that."""
+        return len(message.body) + (len(message.outgoing.properties) if self._pacer else 0)
 
     def _is_route_available(self, route: Route, *, idle: bool) -> bool:
         if route in self._running:
@@ -136,23 +156,36 @@ class TargetAvailabilityGuard:
         )
         return False
 
-    def _has_capacity(self, route: Route, size: int, *, idle: bool) -> bool:
-        """Return whether a message fits in each target queue that has a length limit."""
-        queues = route.queues_needing_capacity_check
+    def _has_capacity(self, route: Route, queues: Sequence[TargetQueue], message: ReplayMessage, *, idle: bool) -> bool:
+        """Return whether a message fits in each of these queues."""
+        size = self._measure_size(message)
         for queue in queues:
-            if queue.name in self._rooms and self._rooms[queue.name].count_messages_that_fit(1, size):
+            room = self._rooms.get(queue.name)
+            if room and room.count_messages_that_fit(1, size) and clock.monotonic() < room.valid_until:
                 continue
             if not idle:
                 return False
-            room = self._rooms[queue.name] = self._probe.measure_free_space(queue, size)
+            if self._pacer:
+                room = self._pacer.measure_free_space(queue, message.outgoing.destination, size)
+            else:
+                room = self._probe.measure_free_space(queue, size)
+            self._rooms[queue.name] = room
             if not room.count_messages_that_fit(1, size):
-                self._full_since = self._full_since or clock.monotonic()
-                until = self._full_since + (FULL_AT_MOST_S if room.may_grow else 0)
-                self._schedule_route_recheck_or_give_up(route, describe_full_queue(queue), until, _RECHECK_FULL_S)
+                self._wait_for_room(route, room)
                 return False
         if queues:
             self._full_since = None
         return True
+
+    def _wait_for_room(self, route: Route, room: FreeSpace) -> None:
+        now = clock.monotonic()
+        self._full_since = self._full_since or now
+        until = self._full_since + room.wait_s
+        if self._pacer and now >= until:
+            raise ReplayPausedError(f"{room.reason} {HOW_TO_OVERRIDE}")
+        self._schedule_route_recheck_or_give_up(route, room.reason, until, _RECHECK_FULL_S)
+        if self._pacer and now - self._full_since < _REPORT_AFTER_S:
+            self.waits_for = ""
 
     def _schedule_route_recheck_or_give_up(self, route: Route, reason: str, until: float, recheck_s: float) -> None:
         if clock.monotonic() >= until:

@@ -2,28 +2,35 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection
 from dataclasses import dataclass
 
 from brokers.messages.queues.facts import fetch_stopped_queues, get_api_as_management_user
-from brokers.messages.replay.routing.routes import TargetQueue
+from brokers.messages.replay.routing.routes import TargetQueue, describe_full_queue
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import ChannelClosedError
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.models import Broker
 
+# How long a replay waits for consumers to make room in a full queue.
+FULL_AT_MOST_S = 10.0
+
 
 @dataclass(slots=True)
 class FreeSpace:
     """A queue's remaining capacity in messages and bytes, where None means unlimited.
 
-    `may_grow` is true if waiting might free up space: the queue has consumers, or its state is unknown.
+    If a message doesn't fit, `reason` says why, and `wait_s` how long waiting might help. `valid_until` is a monotonic
+    time.
     """
 
     messages: int | None
     size: float | None = None
-    may_grow: bool = False
+    wait_s: float = 0
+    reason: str = ""
+    valid_until: float = math.inf
 
     def count_messages_that_fit(self, count: int, size: float) -> int:
         """Return how many of `count` messages fit, each of `size` bytes."""
@@ -58,7 +65,7 @@ class TargetQueueInspector:
         """Return a queue's current free space. If that can't be determined, assume that one message fits."""
         counts = self._fetch_counts(queue)
         if counts is None:
-            return FreeSpace(1, may_grow=True)
+            return FreeSpace(1, wait_s=FULL_AT_MOST_S)
         ready, consumers = counts
         mean_size = size
         record = self._fetch_queue(queue) if ready and "max-length-bytes" in queue.limits else None
@@ -68,7 +75,8 @@ class TargetQueueInspector:
         return FreeSpace(
             None if length is None else length - ready,
             None if max_size is None else max_size - ready * mean_size,
-            consumers > 0,
+            FULL_AT_MOST_S if consumers else 0,
+            describe_full_queue(queue),
         )
 
     def _fetch_counts(self, queue: TargetQueue) -> tuple[int, int] | None:

@@ -28,6 +28,7 @@ from brokers.messages.replay.sending.batch_publisher import BatchPublisher
 from brokers.messages.replay.sending.mover import MessageMover
 from brokers.messages.replay.sending.pace import ReplayRateLimiter, Throttle
 from brokers.messages.replay.sending.target_gate import TargetAvailabilityGuard, fetch_routes
+from brokers.messages.replay.sending.target_pacer import TargetPacer
 from brokers.messages.replay.sending.target_probe import TargetQueueInspector
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import edit_state, load_state
@@ -66,7 +67,7 @@ class ReplayAttempt:
         self.has_stranded_messages = False
         self._name = f"Warren: replay {running.job.pk}"
         self._routes = Routes(Topology({}, {}, ()))
-        self._sources: SourceFinder | None = None
+        self._sources = SourceFinder(spec.queue, self._routes.topology)
         self._attachment = attachment.load_attachment(running.job, spec)
         self._safety_copy_count = get_safety_copies().filter(job=running.job).count()
 
@@ -116,9 +117,9 @@ class ReplayAttempt:
         publisher = publishing.channel()
         publisher.enable_confirms()
         message_filter, keys, extra = self._restore_state_from_log()
-        exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declared_exchange)
-        gate = TargetAvailabilityGuard(self._routes, TargetQueueInspector(self.target, self.target_vhost, publishing))
-
+        exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declaration)
+        inspector = TargetQueueInspector(self.target, self.target_vhost, publishing)
+        gate = TargetAvailabilityGuard(self._routes, inspector, self._build_pacer())
         risks = RiskCheck(self.spec, self.source, self.target, self._routes.topology)
 
         def save_counts() -> None:
@@ -126,10 +127,15 @@ class ReplayAttempt:
             with edit_state(running) as state:
                 state.stall_reason = gate.waits_for or self._throttle.waits_for
                 state.is_waiting_for_consumers = bool(self.monitor.waits_for)
-                state.risks = sorted({*state.risks, *(one.code for one in risks.list_risks() if one.is_open)})
+                state.risks = sorted({*state.risks, *(one.code for one in risks.list_risks())})
+                state.refused_queues = sorted({*state.refused_queues, *risks.refused_queues})
+            if not risks.unanswered_queues <= set(state.unanswered_queues):
+                # Only this list says which answer releases the undo copies.
+                with edit_state(running, durable=True) as state:
+                    state.unanswered_queues = sorted({*state.unanswered_queues, *risks.unanswered_queues})
 
         preparer = self._build_preparer(exchanges, publishing)
-        undo = UndoWriter(running.job, self.spec)
+        undo = UndoWriter(running, self.spec, self.monitor.count_acked_messages)
         mover = MessageMover(
             running,
             MessageIntake(
@@ -140,7 +146,7 @@ class ReplayAttempt:
             connections[0],
             self._throttle,
             undo,
-            space or undo,
+            space,
             save_counts,
             self._store_safety_copies,
         )
@@ -162,9 +168,18 @@ class ReplayAttempt:
                 state.was_target_unavailable |= gate.has_held_back
         return mover
 
+    def _build_pacer(self) -> TargetPacer | None:
+        spec = self.spec
+        paths = self._sources.target_paths
+        # A dead-letter queue had the same TTL and no consumers before the messages left it.
+        if spec.max_backlog is None or (spec.target.is_put_back and paths.is_dead_letter_queue(spec.queue)):
+            return None
+        # Users who can't see another vhost may read the job's status.
+        return TargetPacer(spec, self.monitor.meter, paths, names_queues=self.monitor.is_local)
+
     def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
         if self.spec.target.is_put_back:
-            return PutBackPreparer(self.target, self.spec, publishing.frame_max)
+            return PutBackPreparer(self.target, self.spec, self._sources, exchanges, publishing.frame_max)
         return build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
 
     def _recount_safety_copies(self) -> None:
@@ -179,9 +194,12 @@ class ReplayAttempt:
         store_safety_copies(self.source, self.spec.vhost, self.spec.queue, copies, job.by_whom, job)
         self._safety_copy_count += len(copies)
 
-    def _record_declared_exchange(self, name: str) -> None:
+    def _record_declaration(self, kind: str, name: str) -> None:
         with edit_state(self.running, durable=True) as state:
-            state.declared_exchanges = sorted({*state.declared_exchanges, name})
+            if kind == "bindings":
+                state.declared_bindings = sorted({*state.declared_bindings, name})
+            else:
+                state.declared_exchanges = sorted({*state.declared_exchanges, name})
 
     def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
         """Restore a replay's state from its log, so that it can resume.

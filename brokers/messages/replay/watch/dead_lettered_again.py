@@ -11,6 +11,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.routing.claims import read_claims
 from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.watch.state import load_watch
 from brokers.rabbitmq.dead_letters.deaths import SENT_BY, SENT_TO
 from brokers.rabbitmq.libraries import read_message
 from brokers.rabbitmq.libraries.base import Message
@@ -81,6 +82,9 @@ def record_repeated_failure_counts(tokens: Counter[str], broker_id: int, vhost: 
             job = jobs.exclude(state=JobState.RUNNING).first()
             if job is None or job.counts.get("came_back", 0) >= number:
                 continue
+            watch = load_watch(job.progress)
+            if watch.sent_ms and queue not in watch.failure_queues:
+                continue  # moved messages have returned to their work queue
             job.counts["came_back"] = number
             if job.state == JobState.WAITING:
                 job.detail = describe_test_batch(job.counts)

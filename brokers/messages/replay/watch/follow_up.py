@@ -59,7 +59,7 @@ def check_replay(job: Job) -> None:
         return
     if detect_possible_loss(job, broker, load_state(job.progress), watch):
         job.counts["possible_loss"] = 1
-    with closing(QueueMeter(broker, spec.target_vhost, job.pk)) as meter:
+    with closing(QueueMeter(broker, spec.target_vhost, f"Warren: replay {job.pk}, watching")) as meter:
         try:
             # Targets come first, so that a message that has left one is already in its failure queue.
             check_targets(watch, meter)

@@ -14,6 +14,7 @@ from brokers.core import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.replay.recovery.crash_loss import can_lose_dead_letters
+from brokers.messages.replay.routing.paths import MessagePaths
 from brokers.messages.replay.routing.routes import Route
 from brokers.messages.replay.sending.batch import ReplayMessage
 from brokers.messages.replay.spec import Spec
@@ -22,7 +23,7 @@ from brokers.messages.replay.watch.check import check_failure_queues, count_retr
 from brokers.messages.replay.watch.collecting import follow_collecting, request_unread_messages
 from brokers.messages.replay.watch.failure_rate import FailureRate
 from brokers.messages.replay.watch.failure_routes import FailureRoutes
-from brokers.messages.replay.watch.protection import TargetFlow
+from brokers.messages.replay.watch.protection import MAX_STALL_S, TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
@@ -33,8 +34,6 @@ from brokers.topology.reading import Topology
 logger = logging.getLogger(__name__)
 
 MAX_QUEUES = 100
-# A replay that can't send for this long pauses, to release the messages and the worker that it holds.
-MAX_STALL_S = 300.0
 _EXPLAIN_STALL_S = 7.0
 # Queues are measured often while the consumers are fast, and rarely while they are slow.
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
@@ -65,11 +64,13 @@ class ReplayMonitor:
         self.must_stop = False
         self._running, self._spec = running, spec
         self._watch = load_watch(running.progress)
-        self._meter = QueueMeter(target, spec.target_vhost, running.job.pk)
+        self.meter = QueueMeter(target, spec.target_vhost, f"Warren: replay {running.job.pk}, watching")
         self.is_local = (target.pk, spec.target_vhost) == (running.job.broker_id, spec.vhost)
         self._topology = Topology({}, {}, ())
         self._routes: set[Route | None] = {None}
         self._read: SourceRead | None = None
+        # The source queue at the start of the pass. It is watched only if it can receive failures.
+        self._source_queue: FailureQueue | None = None
         self._removed: dict[str, int] = {}
         self._flows: defaultdict[str, TargetFlow] = defaultdict(TargetFlow)
         self._rate = FailureRate(self._watch)
@@ -89,10 +90,9 @@ class ReplayMonitor:
         self._topology, self._read = topology, read if self.is_local else None
         self._allowed_at, self.must_stop = clock.monotonic(), False
         queues = self._watch.failure_queues
-        if self._read and self._spec.queue not in queues:
-            queues[self._spec.queue] = FailureQueue(clock.now_ms(), self._read.depth, self._read.depth)
+        self._source_queue = FailureQueue(clock.now_ms(), read.depth, read.depth) if read and self.is_local else None
         self._count_removed_messages()
-        if self._read:
+        if self._read and self._spec.queue in queues:
             self._discount_restored_messages(self._read)
         if self._spec.is_protected and self._watch.targets and not self._sent:
             # Leave out everything that happened before the replay was resumed.
@@ -101,7 +101,7 @@ class ReplayMonitor:
             self._rate = FailureRate(self._watch)
 
     def end_pass(self) -> None:
-        self._meter.close()
+        self.meter.close()
         self.waits_for = ""
         if self._watch.sent_ms:
             self._running.save_progress(progress=serialize_watch(self._watch))
@@ -114,16 +114,20 @@ class ReplayMonitor:
         routes = {message.route for message in messages} - self._routes
         if not routes or self._spec.target.is_put_back:
             return
+        # New messages in a work queue are no failures, even if they are moved ones that have returned.
+        are_dead_letters = self.is_local and any(message.outgoing.source.has_failed for message in messages)
         try:
+            if are_dead_letters and self._source_queue:
+                self._add_failure_queue(self._spec.queue)
             names = {queue.name for route in routes if route for queue in route.queues}
             for name in sorted(names - self._watch.targets.keys()):
-                self._add_target(name)
+                self._add_target(name, {self._spec.queue} if are_dead_letters else set())
         except (BrokerError, BudgetSpentError) as error:
             if self._spec.is_protected and isinstance(error, UnreachableError):
                 raise
             logger.info("Replay %s can't watch its targets: %s", self._running.job.pk, error)
             self._watch.blind_spot = _UNMEASURED
-            self._meter.close()
+            self.meter.close()
         self._routes |= routes
         self._watch.sent_ms = clock.now_ms()
         self._running.persist_progress(serialize_watch(self._watch), follow_up=bool(self._watch.targets))
@@ -184,7 +188,7 @@ class ReplayMonitor:
         if not self.must_stop:
             return
         if not self._is_stalled:
-            with closing(self._meter):
+            with closing(self.meter):
                 self._identify_failures()
         if self._is_stalled:
             self._running.pause(
@@ -201,7 +205,7 @@ class ReplayMonitor:
         self._read = None
         self._count_removed_messages()
         with self._rate.identifying(by_peek=True):
-            check_failure_queues(self._watch, self._meter, running.job, is_running=True)
+            check_failure_queues(self._watch, self.meter, running.job, is_running=True)
         has_baseline = self._needs_baselines
         self._needs_baselines = self._has_too_many_failures()
         while not has_baseline and self._is_waiting_for_evidence() and not self._is_stalled:
@@ -252,7 +256,7 @@ class ReplayMonitor:
             return
         source_queue = self._spec.queue if self.is_local and not self._spec.from_archive else None
         try:
-            with closing(self._meter) as meter:
+            with closing(self.meter) as meter:
                 samples = map(meter.fetch_sample, watch.targets)
                 if watch.blind_spot or any(sample.consumers for sample in samples if sample):
                     clock.sleep(max(0, watch.sent_ms + _IMMEDIATE_FAILURES_MS - clock.now_ms()) / 1000)
@@ -272,12 +276,12 @@ class ReplayMonitor:
 
     def _count_removed_messages(self) -> None:
         for name, queue in self._watch.failure_queues.items():
-            self._removed[name] = count_removed_messages(self._meter.broker.pk, self._meter.vhost, name, queue.since_ms)
+            self._removed[name] = count_removed_messages(self.meter.broker.pk, self.meter.vhost, name, queue.since_ms)
 
     def _follow_collecting(self) -> None:
         if clock.monotonic() < self._follow_at:
             return
-        meter = self._meter
+        meter = self.meter
         with self._rate.identifying():
             for name, queue in self._watch.failure_queues.items():
                 if self._read and name == self._spec.queue:
@@ -298,13 +302,16 @@ class ReplayMonitor:
         growth = read.depth + self._removed[name] - self._watch.failure_queues[name].level
         self._removed[name] -= min(max(0, growth), read.max_redeliveries)
 
-    def _add_target(self, name: str) -> None:
-        watch, meter = self._watch, self._meter
+    def _add_target(self, name: str, other_failure_queues: set[str]) -> None:
+        watch, meter = self._watch, self.meter
         if self._topology.queues[name].type == "stream":
             watch.blind_spot = "A stream doesn’t report which messages its consumers have processed."
             return
+        if self._is_delay_queue(name):
+            watch.blind_spot = "Warren doesn’t follow messages through a delay queue."
+            return
         retry, failure = FailureRoutes(self._topology).find_retry_and_failure_queues(name)
-        failure |= {self._spec.queue} & self._topology.queues.keys() - {name} if self.is_local else set()
+        failure |= other_failure_queues & self._topology.queues.keys() - {name}
         if len({name, *retry, *failure, *watch.targets, *watch.retry_queues, *watch.failure_queues}) > MAX_QUEUES:
             watch.blind_spot = f"Warren watches at most {MAX_QUEUES} queues per replay."
             return
@@ -314,17 +321,32 @@ class ReplayMonitor:
                 watch.retry_queues[queue] = delayed.ready + delayed.unacked
                 if ttl_ms := self._topology.dead_letter_settings_by_queue[queue].ttl_ms:
                     watch.retry_ttls_ms[queue] = ttl_ms
-        for queue in failure - watch.failure_queues.keys():
-            suspend_auto_scans(meter.broker.pk, meter.vhost, queue)
-            if counts := meter.fetch_live_counts(queue):
-                watch.failure_queues[queue] = FailureQueue(clock.now_ms(), counts[0], counts[0])
+        for queue in failure:
+            self._add_failure_queue(queue)
         if sample := meter.fetch_sample(name):
             watch.targets[name] = WatchedTarget(sample.acks, sample.redeliveries, sample.consumers, sample.auto_acks)
         if sample is None or failure - watch.failure_queues.keys():
             watch.blind_spot = _UNMEASURED
 
+    def _is_delay_queue(self, name: str) -> bool:
+        if not MessagePaths(self._topology).is_delay_queue(name):
+            return False
+        sample = self.meter.fetch_sample(name)
+        return sample is not None and not sample.has_readers
+
+    def _add_failure_queue(self, name: str) -> None:
+        queues = self._watch.failure_queues
+        if name in queues:
+            return
+        if self._source_queue and name == self._spec.queue:
+            queues[name] = self._source_queue
+            return
+        suspend_auto_scans(self.meter.broker.pk, self.meter.vhost, name)
+        if counts := self.meter.fetch_live_counts(name):
+            queues[name] = FailureQueue(clock.now_ms(), counts[0], counts[0])
+
     def _measure(self) -> None:
-        watch, meter = self._watch, self._meter
+        watch, meter = self._watch, self.meter
         self._follow_collecting()
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
@@ -346,7 +368,7 @@ class ReplayMonitor:
                 acks = watch.targets[name].acks - self._acks_before.get(name, 0)
                 self._flows[name].record_sample(sample, acks, clock.monotonic())
         self._record_acked_messages()
-        if self._is_measuring_baseline and self._processed > processed:
+        if self._processed > processed:
             self._allowed_at = clock.monotonic()
 
     def _record_acked_messages(self) -> None:
@@ -370,13 +392,13 @@ class ReplayMonitor:
         if self._read and name == self._spec.queue:
             # Count deliveries first, so that none is counted as ready too.
             read = self._read.count_deliveries()
-            counts = self._meter.fetch_live_counts(name)
+            counts = self.meter.fetch_live_counts(name)
             return counts[0] + read + removed if counts else 0
         if self._watch.failure_queues[name].is_collecting:
             # The statistics would include messages that have been collected since.
-            counts = self._meter.fetch_live_counts(name)
+            counts = self.meter.fetch_live_counts(name)
             return counts[0] + removed if counts else 0
-        sample = self._meter.fetch_sample_between_writes(name)
+        sample = self.meter.fetch_sample_between_writes(name)
         # Early statistics can include messages that were removed before the replay.
         is_early = clock.now_ms() - self._watch.failure_queues[name].since_ms < STATS_LAG_MS
         if sample is None or (is_early and not sample.is_live):
@@ -385,7 +407,8 @@ class ReplayMonitor:
 
     def _count_allowed_for(self, queue: str, now: float) -> int:
         flow = self._flows[queue]
-        if self._spec.fills_idle_target and not (self._watch.targets[queue].consumers or flow.acks):
+        if flow.is_idle(now):
+            # `TargetPacer` decides whether such a queue can keep the messages.
             return sys.maxsize
         limits = []
         if self._spec.max_backlog:

@@ -11,6 +11,8 @@ from brokers.messages.queues.unacked import STATS_LAG_S
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from brokers.messages.replay.watch.state import QueueSample
 
+# A replay that can't send for this long pauses, to release the messages and the worker that it holds.
+MAX_STALL_S: Final = 300.0
 # This many messages may be sent before any is known to be processed. Each success then allows `_GROWTH` more.
 TRIAL: Final = 500
 _GROWTH: Final = 9
@@ -68,8 +70,8 @@ class TargetFlow:
             self._history.popleft()
 
     def is_idle(self, now: float) -> bool:
-        """Return whether the queue has no readers to protect."""
-        return now - self._read_at > _RESTART_S
+        """Return whether the queue is known to have no readers to protect."""
+        return len(self._history) > 1 and now - self._read_at > _RESTART_S
 
     def count_allowed_by_backlog(self, limit: int, now: float) -> int:
         """Return how many more messages keep the replay's share of the backlog within `limit`."""

@@ -58,9 +58,9 @@ class QueueMeter:
     It has its own connection, so that a failed measurement never interrupts a replay.
     """
 
-    def __init__(self, broker: Broker, vhost: str, job_id: int) -> None:
+    def __init__(self, broker: Broker, vhost: str, connection_name: str) -> None:
         self.broker, self.vhost = broker, vhost
-        self._name = f"Warren: replay {job_id}, watching"
+        self._name = connection_name
         self._connection: Connection | None = None
         self._retry_at: dict[str, float] = {}
         self._stats: dict[str, tuple[float, Queue]] = {}
@@ -135,6 +135,7 @@ class QueueMeter:
             is_live=live is not None,
             is_polled=any(one.rate > 0 for one in fetches),
             counts_acks=record.messages is not None and channels >= consumers,
+            mean_size=(record.message_bytes_ready or 0) / max(1, record.messages_ready or 0),
         )
 
     def close(self) -> None:

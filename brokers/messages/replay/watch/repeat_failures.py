@@ -18,7 +18,7 @@ from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.replay.watch.dead_lettered_again import read_replay_id
 from brokers.messages.replay.watch.queues import REMOVED
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, FailureQueue, Watch
-from brokers.messages.undo.copies import KEPT_MS
+from brokers.messages.undo.copies import KEPT_MS, get_ids_of_jobs_with_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.deaths import FAILED_IN, SENT_BY
@@ -111,5 +111,6 @@ def delete_old_failures() -> None:
     """Delete the rows of replays whose count can no longer change, and whose undo copies have expired."""
     job_ids = set(RepeatFailure.objects.values_list("job_id", flat=True).distinct())
     recent = Job.objects.filter(pk__in=job_ids).exclude(ended_ms__lt=clock.now_ms() - MAX_WATCH_MS - KEPT_MS)
+    recent |= Job.objects.filter(pk__in=get_ids_of_jobs_with_copies())
     for job_id in job_ids - set(recent.values_list("pk", flat=True)):
         RepeatFailure.objects.filter(job_id=job_id).delete()

@@ -39,6 +39,8 @@ class QueueSample:
     is_polled: bool = False
     # RabbitMQ counts acks only for AMQP 0-9-1 channels, and only while it collects statistics.
     counts_acks: bool = True
+    # The mean body size of the ready messages, or 0 if unknown.
+    mean_size: float = 0
 
     @property
     def has_readers(self) -> bool:

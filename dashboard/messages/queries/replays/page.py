@@ -110,12 +110,12 @@ class ReplayPage:
 
     @property
     def warnings(self) -> list[str]:
+        """Unknown retries have their own card."""
         return [warning for warning in self.result.warnings if warning != RETRIES_UNKNOWN]
 
     @property
-    def caveat(self) -> str:
-        """What Warren couldn't check, which is no warning."""
-        return RETRIES_UNKNOWN if RETRIES_UNKNOWN in self.result.warnings else ""
+    def retry_questions(self) -> list[str]:
+        return [] if self.is_active or self.missing_permission else self.replay.retry_questions
 
     @property
     def has_unsent_messages(self) -> bool:

@@ -20,6 +20,7 @@ from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.replay_outcome import ReplayResult, get_replay_result
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.messages.replay.state import load_state
+from brokers.messages.undo.answers import list_open_questions
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
@@ -107,6 +108,10 @@ class Replay:
     @property
     def is_waiting_for_consumers(self) -> bool:
         return load_state(self.job.progress).is_waiting_for_consumers
+
+    @property
+    def retry_questions(self) -> list[str]:
+        return [] if self.hides_target else list_open_questions(self.job)
 
     @property
     def result(self) -> ReplayResult:
