@@ -107,6 +107,12 @@ _GATE = (
         (OLDEST,),
     ),
     Stage(
+        "default-replay",
+        "Eight generated applications, replayed with no options",
+        _pytest("soak/default_replay/test_default_replay.py"),
+        (NEWEST,),
+    ),
+    Stage(
         "no-harm",
         "Two generated workloads, with and without Warren's reads",
         _pytest("soak/no_harm/test_no_harm.py"),
@@ -143,6 +149,7 @@ _CONTRACT = (
     "brokers/messages/test_message_round_trip.py",
     "brokers/messages/test_peek_planning_real.py",
     "messages/replays/test_command.py",
+    "messages/replays/test_undo_restores.py",
     "messages/tap/test_session.py",
     # Permission answers
     "access/test_decision.py",
@@ -187,6 +194,7 @@ _MAIN_JOBS = _pytest(
 _RELEASE = (
     _middle_version("4.0"),
     _slow_tests("no-harm", "Workloads with and without Warren", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
+    _slow_tests("default-replay", "Replays with no options", "soak/default_replay", _PRINT, SOAK="full"),
     _newest_python("The quick tests, property tests with all examples, and the gate's broker tests", _CORE),
     _slow_tests("messages", "Peeks and replays while brokers fail", "brokers/messages"),
     _slow_tests("tap", "The live tap", "messages/tap"),

@@ -15,10 +15,10 @@ UNDO = "undo"
 _PLACES = {"sealed": "here", "sealed_out": "leaving"}
 # One statement, so that it sees rows and segments at the same moment.
 _SEGMENTS_AND_ROWS = """
-    SELECT s.id, k.queue, s.job_id, k.sealed_key, s.sealed, NULL, NULL, NULL
+    SELECT s.id, k.queue, s.job_id, k.sealed_key, s.sealed, s.expires_ms, NULL, NULL, NULL
     FROM letters_archivesegment s JOIN letters_archivekey k ON k.id = s.key_id WHERE k.vhost = ?
     UNION ALL
-    SELECT segment_id, queue, NULL, NULL, NULL, slot, place, doubt
+    SELECT segment_id, queue, NULL, NULL, NULL, NULL, slot, place, doubt
     FROM letters_inboxletter WHERE vhost = ? AND segment_id IS NOT NULL
 """
 _PLAIN_ROWS = "SELECT queue, place, properties, body FROM letters_inboxletter WHERE vhost = ? AND length(body) > 0"
@@ -32,6 +32,8 @@ class Content:
     properties: bytes
     body: bytes
     is_in_doubt: bool = False
+    # Set only for undo copies.
+    expires_ms: int | None = None
 
 
 def read_stored_content(warren: Warren, vhost: str) -> list[Content]:
@@ -42,10 +44,10 @@ def read_stored_content(warren: Warren, vhost: str) -> list[Content]:
     assert not found, "The archive has unencrypted messages."
     records = warren.query_database(_SEGMENTS_AND_ROWS, vhost, vhost)
     slots = {}
-    for segment, queue, job_id, key, sealed, *_ in records:
+    for segment, queue, job_id, key, sealed, expires_ms, *_ in records:
         for slot, parts in enumerate(_decrypt(warren, key, sealed) if sealed else ()):
             if parts and job_id:
-                found.append(Content(queue, UNDO, *parts[2:]))
+                found.append(Content(queue, UNDO, *parts[2:], expires_ms=expires_ms))
             elif parts:
                 slots[segment, slot] = parts[2:]
     for segment, queue, *_, slot, place, doubt in records:

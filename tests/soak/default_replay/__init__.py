@@ -1,0 +1,1 @@
+"""The generated test of replays with no options. See ../README.md."""
