@@ -142,7 +142,8 @@ class ModelChannel:
 
     def __init__(self, connection):
         self.connection = connection
-        self.deliveries, self.returned, self.confirms = deque(), deque(), deque()
+        self.on_delivery = None
+        self.returned, self.confirms = deque(), deque()
         self.cancelled, self.error, self.publish_refusal = False, None, b""
         self._tags = itertools.count(1)
         self._published = itertools.count(1)
@@ -186,7 +187,7 @@ class ModelChannel:
         while self._queue is not None and self._queue.ready and len(self._held) < self._window:
             message = replace(self._queue.ready.popleft(), tag=next(self._tags))
             self._held[message.tag] = self._queue, message
-            self.deliveries.append(message)
+            self.on_delivery(message)
 
     def _select_tags(self, tag, multiple):
         return [one for one in sorted(self._held) if one == tag or (multiple and one <= tag)]
