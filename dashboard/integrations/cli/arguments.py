@@ -199,7 +199,11 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
         parser.add_argument(flag, action="append", default=[], metavar="NAME", help=f"{description} (repeatable)")
     parser.add_argument("--to-vhost", metavar="VHOST", help="the target vhost (default: the source vhost)")
     parser.add_argument("--to-broker", metavar="BROKER", help="the target broker (default: the source broker)")
-    parser.add_argument("--from-archive", action="store_true", help="replay the queue's collected or archived messages")
+    parser.add_argument(
+        "--from-archive",
+        action=BooleanOptionalAction,
+        help="replay the queue's archived messages (default: if Warren has collected its messages)",
+    )
     parser.add_argument("--first", type=build_int_type(), metavar="N", help="only the first N messages")
     parser.add_argument("--rate", type=build_float_type("/s"), metavar="R", help="at most R messages per second")
     parser.add_argument(

@@ -115,8 +115,8 @@ def _build_request_fields(options: Namespace) -> Json:
     fields = {name: value for name in _FIELDS if (value := getattr(options, name)) is not None}
     if options.no_max_backlog:
         fields["max_backlog"] = None
-    if options.from_archive:
-        fields["inbox"] = True
+    if options.from_archive is not None:
+        fields["inbox"] = options.from_archive
     if options.no_undo:
         fields["keep_undo"] = False
     if options.doesnt_retry:

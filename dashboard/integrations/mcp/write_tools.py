@@ -30,7 +30,7 @@ from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, ReplayRequest
-from dashboard.messages.queries.collected import count_collected
+from dashboard.messages.queries.collected import replays_from_archive
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (
@@ -90,7 +90,7 @@ def replay_messages(
     request = ReplayRequest(
         vhost,
         queue,
-        from_archive=bool(count_collected(row.pk, vhost, queue)),
+        from_archive=replays_from_archive(row.pk, vhost, queue),
         select=chosen,
         allow_policy=allow_policy,
         keep_routing_key=keep_routing_key,

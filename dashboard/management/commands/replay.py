@@ -28,7 +28,7 @@ from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
-from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected
+from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected, replays_from_archive
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
@@ -115,7 +115,8 @@ def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequ
     to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
     fields = {name: value for name, value in fields.items() if name not in {"inbox", "doesnt_retry"}}
     fields["retry_answers"] = dict.fromkeys(options.doesnt_retry, "no")
-    return broker, ReplayRequest(**fields, from_archive=options.from_archive, to_broker=to_broker)
+    from_archive = replays_from_archive(broker.pk, fields["vhost"], fields["queue"], requested=options.from_archive)
+    return broker, ReplayRequest(**fields, from_archive=from_archive, to_broker=to_broker)
 
 
 def _is_worker_offline(job: Job) -> bool:

@@ -73,8 +73,11 @@ class NewReplay(Confirmable):
     broker_id: SentBrokerId
     vhost: Text
     queue: Text
-    inbox: bool = Field(
-        False, strict=True, description="Replay the queue's archived messages instead of the messages in the queue."
+    inbox: bool | None = Field(
+        None,
+        strict=True,
+        description="Replay the queue's archived messages instead of the messages in the queue. Without `scan_id`, "
+        "that is the default if Warren has collected the queue's messages.",
     )
     keep_undo: bool = Field(True, strict=True, description="Keep undo copies, if undo is enabled.")
     undo_of: SentId | None = Field(None, description="Replay the undo copies of this job, which read the same queue.")

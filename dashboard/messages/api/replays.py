@@ -57,7 +57,7 @@ from dashboard.messages.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected
+from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected, replays_from_archive
 from dashboard.messages.queries.replays import ledger, visible_replays
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 
@@ -102,7 +102,7 @@ def start_replay(
     actor = get_api_actor(request)
     broker = get_broker_or_404(actor.rights, body.broker_id)
     require_vhost_access(actor.rights, broker, body.vhost)
-    spec = _build_replay_request(actor.rights, body)
+    spec = _build_replay_request(actor.rights, broker, body)
     if body.scan_id is not None:
         spec = _limit_replay_to_scanned_messages(
             actor.rights, broker, spec, body.scan_id, body.variants or (), body.q or ""
@@ -305,7 +305,9 @@ def get_replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.R
     return replay
 
 
-def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
+def _build_replay_request(person: Rights, broker: Broker, body: NewReplay) -> ReplayRequest:
+    requested = body.inbox if body.scan_id is None else bool(body.inbox)
+    from_archive = replays_from_archive(broker.pk, body.vhost, body.queue, requested=requested)
     return ReplayRequest(
         vhost=body.vhost,
         queue=body.queue,
@@ -321,7 +323,7 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         canary=body.canary,
         stop_after=body.stop_after,
         select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
-        from_archive=body.inbox or body.undo_of is not None,
+        from_archive=from_archive or body.undo_of is not None,
         undo_of=body.undo_of,
         keep_undo=body.keep_undo,
         often=body.often,

@@ -21,6 +21,11 @@ def count_collected(broker_id: int, vhost: str, queue: str) -> int | None:
     return count_messages_by_queue(broker_id)[vhost, queue] if is_collected(broker_id, vhost, queue) else None
 
 
+def replays_from_archive(broker_id: int, vhost: str, queue: str, *, requested: bool | None = None) -> bool:
+    """Unless the caller has chosen, a replay of a collected queue takes the collected messages."""
+    return bool(count_collected(broker_id, vhost, queue)) if requested is None else requested
+
+
 def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> str:
     """Return a note for a script that reads the queue itself, or "" if the script misses nothing."""
     count = count_collected(broker_id, vhost, queue)

@@ -38,7 +38,7 @@ from dashboard.messages.actions.replay_request import Away, ReplayRequest, Unava
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
 from dashboard.messages.forms.replay import ReplayForm, parse_target_vhost
 from dashboard.messages.queries.archive import get_archive_url
-from dashboard.messages.queries.collected import count_collected
+from dashboard.messages.queries.collected import replays_from_archive
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.replays.checks import check_planned_replay
 from dashboard.messages.queries.replays.dialog_title import build_dialog_title
@@ -309,7 +309,7 @@ def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpRespo
         request.method == "GET"
         and not away
         and is_whole_queue
-        and count_collected(broker.pk, vhost, read_param(params, "name"))
+        and replays_from_archive(broker.pk, vhost, read_param(params, "name"))
     ):
         params["archived"] = "1"
     return _ReplayDialog(request, access, params, away).respond()

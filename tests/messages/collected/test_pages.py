@@ -151,13 +151,14 @@ def test_scripts_are_told_where_the_messages_are(site: Site, capsys) -> None:
     vhost = site.shop.vhost
     peek = site.client.get(f"/api/v1/brokers/{site.broker.pk}/queues/{vhost}/dead/messages").json()
     body = {"broker_id": site.broker.pk, "vhost": vhost, "queue": "dead", "dry_run": True}
-    replay = site.client.post("/api/v1/replays", body, content_type="application/json").json()
+    assert site.client.post("/api/v1/replays", body, content_type="application/json").json()["total"] == 7
+    replay = site.client.post("/api/v1/replays", body | {"inbox": False}, content_type="application/json").json()
     assert "7 messages in Warren's archive" in peek["collected_note"]
     assert "--from-archive" in replay["collected_note"]
     call_command("messages", "peek", site.broker.name, vhost, "dead")
-    call_command("replay", site.broker.name, vhost, "dead", "--dry-run")
+    call_command("replay", site.broker.name, vhost, "dead", "--dry-run", "--no-from-archive")
     assert capsys.readouterr().err.count("7 messages in Warren's archive") == 2
-    call_command("replay", site.broker.name, vhost, "dead", "--dry-run", "--from-archive")
+    call_command("replay", site.broker.name, vhost, "dead", "--dry-run")
     assert '"total":7' in capsys.readouterr().out
 
 
