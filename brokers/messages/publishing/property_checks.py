@@ -65,6 +65,8 @@ def check_message(
     max_size = frame_max - HEADER_OVERHEAD
     if checked.refusal or len(checked.properties) <= max_size:
         return checked
+    if keeps_deaths:
+        return check_message(message, rules, frame_max)
     # Drop Warren's own headers rather than fail the publish.
     properties = strip_death_history(checked.properties)
     refusal = f"The headers and properties exceed RabbitMQ's limit of {frame_max >> 10} KiB."

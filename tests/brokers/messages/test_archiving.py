@@ -284,7 +284,7 @@ def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, 
         storage.insert_messages(here, vhost, "work", [routed], "ada")
         assert put_back(here, vhost, "work", ArchivedMessage.objects.all()) == 1
         _, (message,) = receive_unacked(connection, "work", 1)
-    assert (message.exchange, message.routing_key) == (b"", b"work")
+    assert (message.exchange, message.routing_key) == (b"warren.replay.work", b"order.created")
     origin = find_message_origin(decode_headers(message.properties))
     assert origin is not None
     assert (origin.exchange, origin.routing_key) == (b"amq.topic", b"order.created")

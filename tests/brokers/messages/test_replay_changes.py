@@ -23,6 +23,9 @@ from tests.support.messages.scans import scan_queue
 def test_previews_match_the_delivered_message(broker, vhost, monkeypatch):
     monkeypatch.setattr(scan_sample, "SAMPLE_SIZE", 3)
     shop = Shop(broker, vhost)
+    # The original key would reach this queue too.
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
     registered = register_test_broker(broker)
     headers = {
         "rbs2-source-queue": "work",

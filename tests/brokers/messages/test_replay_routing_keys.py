@@ -5,7 +5,7 @@ import pytest
 
 from brokers.messages.archive.safety_copies import get_safety_copies
 from brokers.messages.replay.preview.dry_run import dry_run_replay
-from brokers.messages.replay.routing.destinations import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
+from brokers.messages.replay.routing.destination import CANNOT_KEEP_KEY, WOULD_BE_DROPPED
 from brokers.messages.replay.spec import Spec, Target
 from brokers.registry import services
 from tests.support.messages.archive import read_body

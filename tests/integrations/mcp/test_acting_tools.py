@@ -79,6 +79,5 @@ def test_dry_run_has_the_warnings(any_broker, vhost):
     shop.channel.queue_bind("audit", "orders", "#")
     shop.dead_letter([b"a"])
     set_caller(Role.ADMINISTRATOR)
-    assert "permissions of work’s consumers are unknown" in replay_messages(
-        row.name, vhost, "dead", keep_routing_key=True
-    )
+    assert "can’t check whether the consumer of work" in replay_messages(row.name, vhost, "dead")
+    assert "can’t check" not in replay_messages(row.name, vhost, "dead", doesnt_retry=["work"])

@@ -61,8 +61,8 @@ def test_pages_and_the_api_agree(incident):
 def test_mcp_replay_names_its_option(incident):
     assistant = Assistant(tokens.create_token(incident.admin, "assistant", assistants_act=True)[0])
     place = {"broker": "shop", "vhost": incident.vhost, "queue": "dead"}
-    assert "allow_policy=true" in assistant.ask("replay_messages", **place)
-    assert f"{COUNT} would go to work" in assistant.ask("replay_messages", **place, allow_policy=True)
+    assert "allow_policy=true" in assistant.ask("replay_messages", **place, allow_policy=False)
+    assert f"{COUNT} would go to work" in assistant.ask("replay_messages", **place)
     assert_nothing_changed(incident)
 
 
@@ -79,18 +79,18 @@ def test_local_and_remote_commands_name_their_flag(incident, warren, capsys):  #
     place = ("shop", incident.vhost, "dead")
     dry_run = ("replay", *place, "--to-own-queue", "--dry-run")
     for run in (run_locally, warren):
-        status, _, error = run(*dry_run)
+        status, _, error = run(*dry_run, "--no-allow-policy")
         assert (status, "use --allow-policy" in error, "allow_policy" in error) == (1, True, False), error
-        status, output, error = run(*dry_run, "--allow-policy")
+        status, output, error = run(*dry_run)
         assert (status, json.loads(output)["examined"]) == (0, COUNT), error
     assert_nothing_changed(incident)
 
 
 def test_dry_run_reads_without_a_scan_and_its_token_starts_the_replay(incident):
     body = {"broker_id": incident.broker.pk, "vhost": incident.vhost, "queue": "dead", "to_own_queue": True}
-    unread = incident.post("/api/v1/replays", **body, dry_run=True).json()
+    unread = incident.post("/api/v1/replays", **body, dry_run=True, allow_policy=False).json()
     assert (unread["examined"], unread["needs_policy"], "allow_policy" in unread["why"]) == (0, True, True)
-    report = incident.post("/api/v1/replays", **body, dry_run=True, allow_policy=True).json()
+    report = incident.post("/api/v1/replays", **body, dry_run=True).json()
     assert (report["examined"], report["go"][0]["queues"]) == (COUNT, ["work"])
     assert incident.post("/api/v1/replays", **body, confirmation=report["confirmation"]).status_code == 201
     run_replay_job()

@@ -188,4 +188,4 @@ def test_target_is_hidden_from_users_without_access(watched_broker, vhost, shop,
     replay = start_by_api(admin, watched_broker, vhost, to_vhost="/")
     assert replay["to"]["vhost"] == "/"
     viewer = make_api_client(make_user("viewer", (Role.VIEWER, watched_broker, vhost)))
-    assert viewer.get(f"/replays/{replay['id']}")["to"] == dict.fromkeys(replay["to"]) | {"kind": "origin"}
+    assert viewer.get(f"/replays/{replay['id']}")["to"] == dict.fromkeys(replay["to"]) | {"kind": "own_queue"}

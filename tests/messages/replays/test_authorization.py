@@ -110,7 +110,7 @@ def test_api_and_undo_decide_once(source, vhost, api, inbox):
 
 
 def test_command_decides_once(source, vhost):
-    options = Namespace(broker=source.name, to_broker=None, allow_policy=False, from_archive=False, confirmation="")
+    options = Namespace(broker=source.name, to_broker=None, doesnt_retry=[], from_archive=False, confirmation="")
     for step in (Command().dry_run, Command().start_replay):
         with expect_decisions(vhost):
             step(options, {"vhost": vhost, "queue": "dead"})

@@ -110,7 +110,7 @@ def test_dry_run_warns_if_rejected_messages_would_be_lost(watched_broker, vhost,
         channel.basic_publish("", "retry", b"b")
         channel.basic_reject(channel.basic_get("retry")[0].delivery_tag, requeue=False)
 
-    asked = ("shop", vhost, "dead", "--dry-run", "--to-queue", "retry")
+    asked = ("shop", vhost, "dead", "--dry-run", "--to-queue", "retry", "--no-keep-routing-key")
     status, found, said = run(*asked)
     why = (
         "retry dead-letters to exchange dlx, which has no binding for the routing key retry. "
@@ -130,7 +130,10 @@ def test_dry_run_warns_if_rejected_messages_would_be_lost(watched_broker, vhost,
 def test_dry_run_warns_if_the_target_would_overflow(watched_broker, vhost, shop, run):
     shop.channel.queue_declare("small", durable=True, arguments={"x-max-length": 2})
     shop.dead_letter([b"a", b"b", b"c"])
-    status, found, said = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small")
+    status, found, _ = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small")
+    assert status == 1
+    assert found["full"][0].startswith("The replay would pause after 2 messages.")
+    status, found, said = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small", "--no-max-backlog")
     (detail,) = found["full"]
     assert detail.startswith("small holds at most 2 messages (max-length)")
     assert (status, detail in said) == (1, True)

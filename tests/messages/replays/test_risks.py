@@ -1,11 +1,7 @@
 """What can go wrong in a replay although RabbitMQ confirms every message."""
 
-import re
-from dataclasses import replace
-
 import pika
 import pytest
-from pika.exceptions import ChannelClosedByBroker
 
 from brokers.detection.registry import get_detectors
 from brokers.jobs.models import LIVE, Job
@@ -53,57 +49,6 @@ def wait_for_consumer(shop):
     wait_until(is_listed, 30, "the consumer is listed")
 
 
-@pytest.fixture
-def narrow_user(any_broker, vhost):
-    name, password = any_broker.make_monitoring_user()
-    any_broker.api("PUT", f"permissions/{vhost}/{name}", {"configure": "", "write": "^orders$", "read": "work"})
-    amqp = re.sub("//.*@", f"//{name}:{password}@", any_broker.amqp)
-    yield replace(any_broker, amqp=amqp, username=name, password=password)
-    any_broker.delete_user(name)
-
-
-def test_preview_names_the_permission_that_a_retry_needs(watched_broker, vhost, shop, admin, api, narrow_user):
-    add_subscriber(shop)
-    shop.dead_letter([b"a", b"b"])
-    scan_queue(watched_broker, vhost)
-    with narrow_user.connect(vhost) as application:
-
-        def retry():
-            channel = application.channel()
-            channel.confirm_delivery()
-            channel.basic_publish("warren.replay.work", "order.created", b"a")
-
-        application.channel().basic_consume("work", lambda *_: None, auto_ack=True)
-        wait_for_consumer(shop)
-        dialog = open_replay_dialog(admin, watched_broker, vhost, first="1")
-        assert f"User {narrow_user.username} may write to the original exchange" in dialog.text
-        assert "Undo keeps the originals" in dialog.text
-        dialog.submit(do="start")
-        assert not Job.objects.filter(state__in=LIVE).exists()
-        dialog.submit(do="start", **{f"retries.{b'work'.hex()}": "yes"})
-        assert "which Warren can’t see" in api.call("GET", f"/replays/{run_job().pk}").json()["outcome_summary"]
-        with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
-            retry()
-        assert open_replay_dialog(admin, watched_broker, vhost).fields[f"retries.{b'work'.hex()}"] == "yes"
-
-        write = "^orders$" + re.search(r"add (\S+) to the user", dialog.text)[1]
-        permissions = {"configure": "", "write": write, "read": "work"}
-        shop.broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", permissions)
-        retry()
-        assert "Retries from" not in open_replay_dialog(admin, watched_broker, vhost).text
-
-
-def test_an_unread_queue_gets_the_permission_check_too(any_broker, watched_broker, vhost, admin, narrow_user):
-    shop = Shop(any_broker, vhost, "quorum")
-    add_subscriber(shop)
-    shop.dead_letter([b"a"])
-    with shop.connection, narrow_user.connect(vhost) as application:
-        application.channel().basic_consume("work", lambda *_: None)
-        wait_for_consumer(shop)
-        poll_now(watched_broker.pk)
-        assert "Retries from work can be lost" in open_replay_dialog(admin, watched_broker, vhost).text
-
-
 def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop, admin):
     add_subscriber(shop)
     shop.channel.queue_declare("error", durable=True)
@@ -127,18 +72,6 @@ def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop,
     former = MessageSelection(groups=(compute_group(raw.properties, raw.body).key,))
     replay(watched_broker, vhost, "error", target=Target("queue", queue="work"), select=former)
     assert shop.bodies("work") == [b"index", b"index", b"sync"]
-
-
-def test_unreadable_permissions_are_unknown(any_broker, vhost, shop, admin, narrow_user):
-    add_subscriber(shop)
-    shop.dead_letter([b"a"])
-    everything = dict.fromkeys(("configure", "write", "read"), ".*")
-    any_broker.api("PUT", f"permissions/{vhost}/{narrow_user.username}", everything)
-    shop.channel.basic_consume("work", lambda *_: None)
-    wait_for_consumer(shop)
-    broker = register_test_broker(narrow_user)
-    scan_queue(broker, vhost)
-    assert "permissions of work’s consumers are unknown" in open_replay_dialog(admin, broker, vhost).text
 
 
 def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, api, request):

@@ -66,7 +66,9 @@ class DestinationChooser:
 
     def _drops_rejection(self, destination: Destination, source: Source) -> bool:
         queue = destination.queue
-        if not source.has_failed or (source.was_republished and queue == source.queue):
+        # Only RabbitMQ's own record of a failure has a reason.
+        consumer_saves_failures = source.was_republished and not (source.origin and source.origin.reason)
+        if not source.has_failed or (consumer_saves_failures and queue == source.queue):
             return False
         if self._paths.keeps_rejections(queue, destination.routing_key):
             return False

@@ -75,9 +75,15 @@ class SourceFinder:
         self._topology = topology
         self._namesakes = {derive_work_queue_name(queue)} & topology.queues.keys()
 
+    @cached_property
+    def is_dead_letter_queue(self) -> bool:
+        """Whether the topology or a user marks the queue that the messages are in as one."""
+        is_marked = self._archived_from is not None and self._archived_from.is_dead_letter_queue
+        return is_marked or self.paths.is_dead_letter_queue(self._queue)
+
     def has_failed(self, origin: Origin | None) -> bool:
         """Return whether a message is a dead letter, as opposed to part of a work queue's backlog."""
-        if self.paths.is_dead_letter_queue(self._queue):
+        if self.is_dead_letter_queue:
             return True
         if origin is None or not origin.died or origin.queue == self._queue:
             return False
@@ -103,7 +109,7 @@ class SourceFinder:
 
     def _was_archived_from_work_queue(self, claims: Claims, source: Source) -> bool:
         detail = self._archived_from
-        if detail is None or detail.is_dead_letter_queue or self.paths.is_dead_letter_queue(self._queue):
+        if detail is None or self.is_dead_letter_queue:
             return False
         if not source.has_failed:
             return True

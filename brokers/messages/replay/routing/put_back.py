@@ -81,7 +81,7 @@ class PutBackPreparer:
     def _find_source(self, message: Delivery) -> Source:
         """A work queue's message returns to its consumer. A dead letter only returns to where it was stored."""
         arrival = message.exchange, message.routing_key
-        if self._sources.paths.is_dead_letter_queue(self._queue):
+        if self._sources.is_dead_letter_queue:
             return Source(None, "", arrival)
         source = self._sources.check_claims(read_claims(read_message(message.properties, message.body, None, *arrival)))
         return Source(None, "", arrival) if source.has_failed else Source(None, self._queue, source.received)

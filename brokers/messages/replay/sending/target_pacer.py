@@ -23,7 +23,9 @@ from brokers.messages.replay.watch.protection import MAX_STALL_S, TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.messages.replay.watch.state import QueueSample
 
-HOW_TO_OVERRIDE: Final = "To send anyway, disable the protection (`--no-max-backlog`, or `max_backlog` null)."
+HOW_TO_OVERRIDE: Final = (
+    "To send anyway, disable the protection, or replay with `--no-max-backlog` (`max_backlog` null in the API)."
+)
 # Consumers can leave, so a measurement doesn't last.
 _VALID_S: Final = 1.0
 _RESTART_S: Final = 10.0
@@ -45,6 +47,9 @@ class _Target:
     # At each recent measurement: the time, and the numbers of messages sent and finished.
     history: deque[tuple[float, int, int]] = field(default_factory=deque)
     has_had_readers: bool = False
+    # A single basic.get shows in the statistics for a while, so only later ones prove that a client is polling.
+    began_at: float = field(default_factory=clock.monotonic)
+    early_fetches: int | None = None
     # When the consumers last took a message, or none was waiting.
     moved_at: float = field(default_factory=clock.monotonic)
     most_taken: float = -math.inf
@@ -59,7 +64,9 @@ class _Target:
             self.moved_at = now
         self.most_taken = max(self.most_taken, flow.sent - sample.ready)
         self.least_ready = min(self.least_ready, sample.ready)
-        self.has_had_readers |= sample.has_readers
+        if self.early_fetches is None and now - self.began_at >= STATS_LAG_S:
+            self.early_fetches = sample.fetches
+        self.has_had_readers |= self.has_readers(sample)
         self.history.append((now, flow.sent, finished))
         while now - self.history[0][0] > _RATE_WINDOW_S:
             self.history.popleft()
@@ -67,6 +74,10 @@ class _Target:
             return sample
         counted = next((sent for at, sent, _ in reversed(self.history) if now - at >= STATS_LAG_S), self.history[0][1])
         return replace(sample, ready=sample.ready + flow.sent - counted)
+
+    def has_readers(self, sample: QueueSample) -> bool:
+        is_still_polled = self.early_fetches is not None and sample.fetches > self.early_fetches
+        return bool(sample.consumers) or (sample.is_polled and is_still_polled)
 
     def estimate_rate(self) -> float:
         """Return a low estimate of the messages that the consumers finish per second."""
@@ -111,7 +122,7 @@ class TargetPacer:
             return FreeSpace(None, valid_until=now + _VALID_S)  # RabbitMQ will return the message
         target = self._targets.setdefault(queue.name, _Target(sample.acks, sample.ready))
         sample = target.record_sample(sample, now)
-        if sample.has_readers:
+        if target.has_readers(sample):
             space = self._measure_consumed_queue(queue, target, sample, size)
         else:
             space = self._measure_idle_queue(queue, destination, target, sample, size)
@@ -126,11 +137,12 @@ class TargetPacer:
         if hazard := self._find_idle_hazard(queue, destination):
             space = FreeSpace(0)
             problem = hazard
-        return replace(
-            space,
-            reason=f"has no consumers, and {problem}. Start a consumer first.",
-            wait_s=_RESTART_S if target.has_had_readers else 0,
-        )
+        space.reason = f"has no consumers, and {problem}. Start a consumer first."
+        if sample.is_polled:
+            space.wait_s = 2 * STATS_LAG_S
+        elif target.has_had_readers:
+            space.wait_s = _RESTART_S
+        return space
 
     def _find_idle_hazard(self, queue: TargetQueue, destination: Destination) -> str:
         if queue.unused_ms is not None:

@@ -170,12 +170,11 @@ class ReplayAttempt:
 
     def _build_pacer(self) -> TargetPacer | None:
         spec = self.spec
-        paths = self._sources.target_paths
         # A dead-letter queue had the same TTL and no consumers before the messages left it.
-        if spec.max_backlog is None or (spec.target.is_put_back and paths.is_dead_letter_queue(spec.queue)):
+        if spec.max_backlog is None or (spec.target.is_put_back and self._sources.is_dead_letter_queue):
             return None
         # Users who can't see another vhost may read the job's status.
-        return TargetPacer(spec, self.monitor.meter, paths, names_queues=self.monitor.is_local)
+        return TargetPacer(spec, self.monitor.meter, self._sources.target_paths, names_queues=self.monitor.is_local)
 
     def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
         if self.spec.target.is_put_back:

@@ -332,7 +332,7 @@ class ReplayMonitor:
         if not MessagePaths(self._topology).is_delay_queue(name):
             return False
         sample = self.meter.fetch_sample(name)
-        return sample is not None and not sample.has_readers
+        return sample is not None and not sample.consumers
 
     def _add_failure_queue(self, name: str) -> None:
         queues = self._watch.failure_queues

@@ -37,8 +37,9 @@ class TargetFlow:
     processed: int = 0
     acks: int = 0
     prefetch: int | None = None
-    # When the queue last had readers, and since when RabbitMQ can't count all their acks.
-    _read_at: float = -math.inf
+    # Until when a client may be reading the queue, and since when RabbitMQ can't count all acks.
+    _read_until: float = math.inf
+    _consumed_at: float = -math.inf
     _uncounted_since: float | None = None
     # The processed messages for which no ack can be expected.
     _uncounted: int = 0
@@ -71,7 +72,7 @@ class TargetFlow:
 
     def is_idle(self, now: float) -> bool:
         """Return whether the queue is known to have no readers to protect."""
-        return len(self._history) > 1 and now - self._read_at > _RESTART_S
+        return now > self._read_until
 
     def count_allowed_by_backlog(self, limit: int, now: float) -> int:
         """Return how many more messages keep the replay's share of the backlog within `limit`."""
@@ -97,8 +98,9 @@ class TargetFlow:
         return FailureWindow().is_exceeded(processed, self.count_missing_acks(now) - self._uncounted)
 
     def _record_readers(self, sample: QueueSample, now: float) -> None:
-        if sample.has_readers:
-            self._read_at = now
+        if sample.consumers:
+            self._consumed_at = now
+        self._read_until = math.inf if sample.is_polled else self._consumed_at + _RESTART_S
         if sample.counts_acks:
             self._uncounted_since = None
         elif self._uncounted_since is None:

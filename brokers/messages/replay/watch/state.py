@@ -35,16 +35,13 @@ class QueueSample:
     is_live: bool = True
     # The part of `acks` that was automatic, and so says nothing about processing.
     auto_acks: int = 0
-    # A client fetches messages with basic.get, and so isn't among the consumers.
+    # The number of basic.get calls, and whether some were recent. Such a client isn't among the consumers.
+    fetches: int = 0
     is_polled: bool = False
     # RabbitMQ counts acks only for AMQP 0-9-1 channels, and only while it collects statistics.
     counts_acks: bool = True
     # The mean body size of the ready messages, or 0 if unknown.
     mean_size: float = 0
-
-    @property
-    def has_readers(self) -> bool:
-        return bool(self.consumers) or self.is_polled
 
 
 class WatchedTarget(msgspec.Struct):

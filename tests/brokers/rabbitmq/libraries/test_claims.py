@@ -2,7 +2,7 @@
 
 from brokers.messages.groups import compute_group
 from brokers.messages.replay.preparing.outgoing import MessagePreparer
-from brokers.messages.replay.routing.destinations import CONFLICT
+from brokers.messages.replay.routing.chooser import CONFLICT
 from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery

@@ -1,0 +1,178 @@
+"""A replay uses a route through which the consumer can retry, or holds the messages, or keeps their originals."""
+
+import re
+from html import unescape
+
+import pytest
+
+from brokers.jobs.models import Job
+from brokers.messages.replay.recovery import ledger
+from brokers.messages.undo.copies import summarize_undo_copies
+from dashboard.accounts.models import AuditEntry
+from dashboard.cluster.queries.own_objects import fetch_own_objects
+from tests.messages.auto_scans.site import poll_now
+from tests.messages.replays.dialogs import Dialog, open_replay_dialog
+from tests.messages.replays.test_default_safety import BODIES, add_subscriber, run_retrying_consumer
+from tests.messages.replays.test_undo import open_job, run_job
+from tests.support.messages.consumers import create_user
+from tests.support.messages.dead_letters import register_test_broker
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+
+ANSWER = f"retries.{b'work'.hex()}"
+
+
+def run_replay(api, broker, vhost, **options):
+    response = api.call("POST", "/replays", {"broker_id": broker.pk, "vhost": vhost, "queue": "dead", **options})
+    assert response.status_code == 201, response.text
+    return run_job()
+
+
+def wait_until_handled(results):
+    wait_until(lambda: results.total() >= len(BODIES), 20, "every message has a result", lambda: str(results))
+    assert results == {"handled": len(BODIES)}
+
+
+def get_first_note(job):
+    return next(ledger.iter_logged_messages(job.pk)).entry.note
+
+
+def add_twin(shop):
+    """Unlike a `#` subscriber, this one doesn't match a private key."""
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "order.*")
+
+
+def test_original_route_is_used_even_without_the_key(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    with run_retrying_consumer(shop, write="^orders$") as results:
+        run_replay(api, watched_broker, vhost, keep_routing_key=False)
+        wait_until_handled(results)
+
+
+def test_private_key_lets_the_consumer_retry(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_twin(shop)
+    with run_retrying_consumer(shop, write="^orders$") as results:
+        job = run_replay(api, watched_broker, vhost, keep_routing_key=False)
+        wait_until_handled(results)
+    assert shop.count("audit") == 0
+    assert summarize_undo_copies(job.pk).unanswered == 0
+    audited = AuditEntry.objects.get(pk=job.audit_id).intent["declared_bindings"]
+    assert audited == ["orders → work, key warren.replay.work"]
+    poll_now(watched_broker.pk)
+    own = [(one.kind, one.name) for one in fetch_own_objects(watched_broker).objects if one.vhost == vhost]
+    assert own == [("binding", "warren.replay.work")]
+
+
+def test_message_that_fails_under_a_private_key_gets_its_own_key_back(watched_broker, vhost, shop, api):
+    shop.dead_letter([b"a"])
+    add_twin(shop)
+    run_replay(api, watched_broker, vhost, keep_routing_key=False)
+    method, _, _ = shop.channel.basic_get("work")
+    assert (method.exchange, method.routing_key) == ("orders", "warren.replay.work")
+    shop.channel.basic_reject(method.delivery_tag, requeue=False)
+    shop.wait("dead", 1)
+    run_replay(api, watched_broker, vhost)
+    assert [method.routing_key for method, _, _ in shop.take("work")] == ["order.created"]
+    assert shop.count("audit") == 0
+
+
+@pytest.mark.parametrize("obstacle", ["catch-all subscriber", "topic permission"])
+def test_private_key_is_not_used_if_it_would_leak_or_be_refused(watched_broker, vhost, shop, api, obstacle):
+    shop.dead_letter(BODIES)
+    (add_subscriber if obstacle == "catch-all subscriber" else add_twin)(shop)
+    with run_retrying_consumer(shop, write="^orders$") as results:
+        if obstacle == "topic permission":
+            [consumer] = shop.broker.api("GET", f"consumers/{vhost}")
+            topics = {"exchange": "orders", "write": r"^order\.", "read": ".*"}
+            shop.broker.api("PUT", f"topic-permissions/{vhost}/{consumer['channel_details']['user']}", topics)
+        job = run_replay(api, watched_broker, vhost, keep_routing_key=False)
+    assert "may not write to amq.default" in get_first_note(job)
+    shop.wait("dead", len(BODIES))
+    assert (results, shop.count("audit")) == ({}, 0)
+
+
+def test_consumer_that_cannot_retry_anywhere_gets_the_messages(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with run_retrying_consumer(shop, write="^$"):
+        job = run_replay(api, watched_broker, vhost)
+    assert (job.counts["sent"], summarize_undo_copies(job.pk).unanswered) == (len(BODIES), 0)
+
+
+def test_named_exchange_is_checked_too(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    shop.channel.exchange_declare("side", "fanout")
+    shop.channel.queue_bind("work", "side")
+    with run_retrying_consumer(shop, write="^orders$"):
+        job = run_replay(api, watched_broker, vhost, to_exchange="side")
+    assert "may not write to side" in get_first_note(job)
+    shop.wait("dead", len(BODIES))
+
+
+def test_script_can_answer_that_the_consumer_doesnt_retry(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with run_retrying_consumer(shop, write="^orders$"):
+        held = run_replay(api, watched_broker, vhost)
+        note = get_first_note(held)
+        assert "`--doesnt-retry work`" in note
+        assert "also sends copies to audit" in note
+        assert api.get(f"/replays/{held.pk}")["retry_questions"] == ["work"]
+        assert run_replay(api, watched_broker, vhost, doesnt_retry=["work"], first=5).counts["sent"] == 5
+        assert run_replay(api, watched_broker, vhost).counts["sent"] == len(BODIES) - 5
+    assert AuditEntry.objects.filter(action="letters.answer_retries").count() == 1
+
+
+def test_dialog_offers_the_permission_that_a_retry_needs(watched_broker, vhost, shop, admin):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with run_retrying_consumer(shop, write="^orders$") as results:
+        dialog = open_replay_dialog(admin, watched_broker, vhost)
+        assert "may not write to warren.replay.work" in dialog.text
+        dialog.submit(do="start")
+        assert not Job.objects.exists()
+        assert "audit will get 20 duplicates" in dialog.submit(do="origin").text
+        assert dialog.submit(**{ANSWER: "no"}).button == "Replay 20 messages"
+
+        form = Dialog(admin, unescape(re.search(r'href="([^"]*/access/edit[^"]*)"', dialog.html)[1])).fields
+        permissions = {name: form[name] for name in ("configure", "write", "read")}
+        shop.broker.api("PUT", f"permissions/{vhost}/{form['user']}", permissions)
+        open_replay_dialog(admin, watched_broker, vhost).submit(do="start")
+        run_job()
+        wait_until_handled(results)
+
+
+def test_unknown_permissions_keep_the_originals_until_an_answer(any_broker, vhost, shop, api, admin):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with create_user(any_broker, vhost, tags="monitoring") as user, run_retrying_consumer(shop, write=".*") as results:
+        broker = register_test_broker(user)
+        dialog = open_replay_dialog(admin, broker, vhost)
+        assert "the originals don’t expire until you answer" in dialog.text
+        assert "20 messages will be skipped" in dialog.submit(**{ANSWER: "yes"}).text
+        job = run_replay(api, broker, vhost)
+        wait_until_handled(results)
+    copies = summarize_undo_copies(job.pk)
+    assert (copies.unanswered, copies.expires_ms) == (len(BODIES), None)
+    assert api.get(f"/replays/{job.pk}")["counts"]["safety_copies"] == 0
+    assert api.status(f"/replays/{job.pk}/doesnt-retry", "POST", {"queue": "audit"}) == 409
+
+    page = open_job(admin, job).press("No, or its user may write there")
+    assert "Does the consumer" not in page.text
+    copies = summarize_undo_copies(job.pk)
+    assert (copies.count, copies.unanswered) == (len(BODIES), 0)
+
+
+def test_put_back_is_held_like_a_replay(watched_broker, vhost, shop, api):
+    add_subscriber(shop)
+    shop.channel.basic_publish("orders", "order.created", b"a")
+    api.call("POST", f"/brokers/{watched_broker.pk}/queues/{vhost}/work/messages/take", {"count": 1})
+    path = f"/brokers/{watched_broker.pk}/inbox/put-back"
+    body = {"vhost": vhost, "queue": "work", "ids": None}
+    with run_retrying_consumer(shop, write="^orders$"):
+        assert "may not write to warren.replay.work" in api.call("POST", path, body).text
+        assert api.status(f"/replays/{Job.objects.latest('pk').pk}/doesnt-retry", "POST", {"queue": "work"}) == 200
+        assert api.status(path, "POST", body) == 200

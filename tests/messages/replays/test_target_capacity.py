@@ -1,0 +1,173 @@
+"""A replay with no options sends only what its target can hold."""
+
+from collections import Counter
+
+import pika
+import pytest
+
+from brokers.jobs.models import Job
+from brokers.messages.replay.watch.state import load_watch
+from tests.messages.replays.test_retry_routes import run_replay
+from tests.messages.replays.test_undo import run_job
+from tests.support.messages.dead_letters import Shop
+from tests.support.messages.outcomes import Application, check_result, repeating
+from tests.support.messages.scans import scan_queue
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+
+TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+TO_WORK = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
+
+
+def publish_numbers(shop, count, queue, **properties):
+    channel = shop.connection.channel()
+    for number in range(count):
+        channel.basic_publish("", queue, b"%d" % number, pika.BasicProperties(delivery_mode=2, **properties))
+
+
+def fail_numbers(shop, count, **policy):
+    """Dead-letter numbers from `work`, then give that queue a policy."""
+    publish_numbers(shop, count, "work", expiration="0")
+    shop.wait("dead", count, 60)
+    if policy:
+        definition = {name.replace("_", "-"): value for name, value in policy.items()}
+        shop.broker.api("PUT", f"policies/{shop.vhost}/work", {"pattern": "^work$", "definition": definition})
+
+
+def wait_until_processed(processed, count):
+    wait_until(lambda: processed.total() >= count, 60, "all are processed", lambda: str(processed.total()))
+    assert processed == Counter(range(count))
+
+
+def test_target_without_consumers_gets_everything(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 1500, max_length=1500)
+    assert run_replay(api, watched_broker, vhost).detail == "1,500 sent."
+    assert shop.count("work") == 1500
+
+
+@pytest.mark.parametrize(
+    ("policy", "sent", "reason"),
+    [
+        ({"message_ttl": 60_000}, 0, "its messages expire after 1 min"),
+        ({"expires": 600_000}, 0, "RabbitMQ deletes it with its messages after 10 min"),
+        ({"max_length": 7}, 7, "no room for more messages (max-length 7)"),
+        ({"max_length": 7, "overflow": "reject-publish"}, 7, "no room for more messages (max-length 7)"),
+    ],
+)
+def test_replay_pauses_until_such_a_target_has_a_consumer(watched_broker, vhost, shop, api, policy, sent, reason):
+    fail_numbers(shop, 30, **policy)
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "dry_run": True}
+    [warning] = api.call("POST", "/replays", body).json()["full"]
+    job = run_replay(api, watched_broker, vhost)
+    assert job.state == "paused"
+    assert f"Queue work has no consumers, and {reason}" in job.detail
+    assert warning.endswith(job.detail)
+    shop.wait("dead", 30 - sent)
+    assert shop.count("work") == sent
+
+    with Application(shop, prefetch=1) as application:
+        api.call("POST", f"/replays/{job.pk}/resume")
+        assert run_job().state == "done"
+        wait_until_processed(application.processed, 30)
+
+
+def test_replay_pauses_if_a_repeated_failure_would_be_dropped(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 5)
+    shop.channel.queue_delete("work")
+    shop.channel.queue_declare("work", durable=True)
+    job = run_replay(api, watched_broker, vhost)
+    assert (job.state, shop.count("work")) == ("paused", 0)
+    assert "would drop a message that fails there again" in job.detail
+
+    api.call("POST", f"/replays/{job.pk}/cancel")
+    run_replay(api, watched_broker, vhost, max_backlog=None)
+    assert shop.count("work") == 5
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+@pytest.mark.parametrize("policy", [{"max_length": 6}, {"max_length_bytes": 3000}, {"message_ttl": 2000}], ids=str)
+def test_consumer_gets_every_message_of_a_small_target(any_broker, watched_broker, vhost, api, kind, policy):
+    shop = Shop(any_broker, vhost, kind)
+    fail_numbers(shop, 150, **policy)
+    with shop.connection, Application(shop, prefetch=10, work_s=0.03) as application:
+        assert run_replay(api, watched_broker, vhost).state == "done"
+        wait_until_processed(application.processed, 150)
+        assert shop.count("dead") == 0
+
+
+def test_client_that_polls_counts_as_a_consumer(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 20, message_ttl=60_000)
+    processed = Counter()
+    with shop.broker.connect(vhost) as connection:
+        channel = connection.channel()
+
+        def poll():
+            if body := channel.basic_get("work", auto_ack=True)[2]:
+                processed[int(body)] += 1
+
+        def is_polling_reported():
+            statistics = shop.broker.api("GET", f"queues/{vhost}/work").get("message_stats", {})
+            return statistics.get("get_empty_details", {}).get("rate", 0) > 0
+
+        with repeating(poll, 0.05):
+            wait_until(is_polling_reported, 30, "the statistics show the client")
+            assert run_replay(api, watched_broker, vhost).state == "done"
+            wait_until_processed(processed, 20)
+
+
+def test_replay_pauses_if_the_consumers_outlast_the_ttl(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 20, message_ttl=2000)
+    with shop.broker.connect(vhost) as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("work", lambda *_: None)
+        job = run_replay(api, watched_broker, vhost)
+    assert (job.state, job.counts["sent"]) == ("paused", 2)
+    assert "its consumers took none in that time" in job.detail
+
+
+@pytest.mark.parametrize("name", ["work.delay.1000", "later"])
+def test_expiry_in_a_named_delay_queue_is_no_failure(watched_broker, vhost, shop, api, name):
+    fail_numbers(shop, 12)
+    shop.channel.queue_declare(name, durable=True, arguments=TO_WORK | {"x-message-ttl": 1000})
+    job = run_replay(api, watched_broker, vhost, to_queue=name)
+    shop.wait("work", 12)
+    assert "work" not in load_watch(job.progress).failure_queues
+    assert not check_result(job).has_failures
+
+
+def test_named_delay_queue_that_expires_gets_nothing(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 3)
+    shop.channel.queue_declare("delay", durable=True, arguments=TO_WORK | {"x-message-ttl": 5000, "x-expires": 60_000})
+    assert run_replay(api, watched_broker, vhost, to_queue="delay").state == "paused"
+    shop.wait("dead", 3)
+
+
+def test_moved_messages_that_return_to_their_work_queue_are_no_failures(watched_broker, vhost, shop, api):
+    shop.channel.queue_declare("work.wait", durable=True, arguments=TO_WORK | {"x-message-ttl": 500})
+    publish_numbers(shop, 12, "work")
+    shop.wait("work", 12)
+    job = run_replay(api, watched_broker, vhost, queue="work", to_queue="work.wait")
+    shop.wait("work", 12)
+    assert not check_result(job).has_failures
+    assert not shop.channel.basic_get("work")[0].redelivered
+    scan_queue(watched_broker, vhost, "work")
+    assert "came_back" not in Job.objects.get(pk=job.pk).counts
+
+
+def test_messages_archived_from_a_work_queue_return_there(watched_broker, vhost, shop, api):
+    """One is new, one has been retried, and one has inherited another queue's failure."""
+    channel = shop.channel
+    channel.queue_declare("work.retry", durable=True, arguments=TO_WORK | {"x-message-ttl": 0})
+    channel.queue_declare("upstream", durable=True, arguments=TO_DEAD)
+    death = {"queue": "upstream", "reason": "rejected", "count": 1, "exchange": "", "routing-keys": ["upstream"]}
+    channel.basic_publish("orders", "order.created", b"new")
+    channel.basic_publish("orders", "order.paid", b"inherited", pika.BasicProperties(headers={"x-death": [death]}))
+    channel.basic_publish("", "work.retry", b"retried")
+    shop.wait("work", 3)
+    api.call("POST", f"/brokers/{watched_broker.pk}/queues/{vhost}/work/messages/take", {"count": 3})
+    shop.wait("work", 0)
+    run_replay(api, watched_broker, vhost, queue="work", inbox=True)
+    keys = {body: method.routing_key for method, _, body in shop.take("work")}
+    assert keys == {b"new": "order.created", b"inherited": "order.paid", b"retried": "work"}
