@@ -41,8 +41,69 @@ def _change_default(interface: str, field: str, recorded: object, now: object) -
 
 
 _QUEUE = "/api/v1/brokers/{broker_id}/queues/{vhost}/{name}"
+_COMMANDS = ("warren", "warren --url URL")
+
+
+def _enable_replay_option(field: str, *, in_mcp: bool = True) -> tuple[Name, ...]:
+    """The command leaves the default to the server."""
+    flag = "--" + field.replace("_", "-")
+    return (
+        _change_default("api", f"POST /api/v1/replays default body.{field}", False, True),
+        *(_change_default("commands", f"{command} replay default {flag}", False, None) for command in _COMMANDS),
+        *([_change_default("mcp", f"replay_messages default {field}", False, True)] if in_mcp else []),
+    )
+
 
 BREAKS: tuple[Break, ...] = (
+    Break(
+        "A replay without a target goes to the source queue",
+        results=(Result("replay/done/body/to/kind", "own_queue"),),
+    ),
+    Break(
+        "A replay of a collected queue takes the collected messages",
+        names=(
+            _change_default("api", "POST /api/v1/replays default body.inbox", False, None),
+            *(_change_default("commands", f"{one} replay default --from-archive", False, None) for one in _COMMANDS),
+        ),
+    ),
+    Break(
+        "Replays keep the routing key",
+        names=_enable_replay_option("keep_routing_key"),
+        results=(
+            Result("replay-command/delivered/0/exchange", "orders"),
+            Result("replay-command/delivered/0/routing_key", "created"),
+        ),
+    ),
+    Break(
+        "Messages are held back if their consumer couldn't retry them",
+        unrecorded="No scenario has a consumer with narrow permissions.",
+    ),
+    Break(
+        "Replays pause on failures, and send only what the target can hold",
+        names=(
+            *_enable_replay_option("pause_on_failures", in_mcp=False),
+            _change_default("api", "POST /api/v1/replays default body.max_backlog", None, 500),
+        ),
+        results=(
+            Result("replay/done/body/pause_on_failures", True),
+            Result("replay/done/body/max_backlog", 500),
+            Result("failing-replay/done/body/pause_on_failures", True),
+            Result("failing-replay/done/body/max_backlog", 500),
+        ),
+    ),
+    Break("Dry runs use the temporary policy by default", names=_enable_replay_option("allow_policy")),
+    Break(
+        "Put back restores the routing key and the dead-letter headers, and skips returned originals",
+        names=(_change_default("api", "POST /api/v1/replays/{replay_id}/put-back default skip_returned", False, True),),
+        results=(
+            Result("archive/queue/1/header_names/x-warren-deaths", "(missing)"),
+            Result("archive/queue/1/header_names/x-warren-failed-in", "(missing)"),
+        ),
+    ),
+    Break(
+        "Undo is enabled after an upgrade, and a full undo space pauses a job",
+        unrecorded="No scenario upgrades an installation or fills the undo space.",
+    ),
     Break(
         "Peeks and exports use the temporary policy by default",
         names=(
@@ -52,7 +113,7 @@ BREAKS: tuple[Break, ...] = (
             _change_default("mcp", "failed_messages default allow_policy", True, None),
             *(
                 _change_default("commands", f"{command} messages {verb} default --allow-policy", False, None)
-                for command in ("warren", "warren --url URL")
+                for command in _COMMANDS
                 for verb in ("export", "look", "peek")
             ),
         ),
