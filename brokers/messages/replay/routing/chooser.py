@@ -66,13 +66,12 @@ class DestinationChooser:
 
     def _drops_rejection(self, destination: Destination, source: Source) -> bool:
         queue = destination.queue
-        # Only RabbitMQ's own record of a failure has a reason.
-        consumer_saves_failures = source.was_republished and not (source.origin and source.origin.reason)
-        if not source.has_failed or (consumer_saves_failures and queue == source.queue):
+        if not source.has_failed or self._paths.keeps_rejections(queue, destination.routing_key):
             return False
-        if self._paths.keeps_rejections(queue, destination.routing_key):
-            return False
-        return not self._routes.is_storage(queue, source)
+        if queue == source.queue:
+            # The consumer saved this failure itself, unless it has RabbitMQ's reason.
+            return not source.was_republished or bool(source.origin and source.origin.reason)
+        return queue not in self._paths.queues_with_error_queue and not self._routes.is_storage(queue, source)
 
     def _explain_possible_miss(self, destination: Destination, source: Source) -> str:
         if source.queue and destination.queue != source.queue:

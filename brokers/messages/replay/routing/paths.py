@@ -90,9 +90,8 @@ class MessagePaths:
         return not stores_dead_letters and not any(settings[one].expires for one in following)
 
     def keeps_rejections(self, queue: str, key: bytes) -> bool:
-        """Return whether a message that fails in a queue reaches another one."""
-        is_dead_lettered = self.get_dead_letter_address(queue, key) and self.find_dead_end(queue, key) is None
-        return bool(is_dead_lettered) or queue in self.queues_with_error_queue
+        """Return whether a message that is rejected in a queue reaches another one."""
+        return self.get_dead_letter_address(queue, key) is not None and self.find_dead_end(queue, key) is None
 
     def list_bound_exchanges(self, queue: str) -> list[bytes]:
         return [name.encode() for name in sorted(self._exchanges_by_queue[queue])]

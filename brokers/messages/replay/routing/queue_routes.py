@@ -91,7 +91,7 @@ class QueueRouteChooser:
         """Return whether nothing suggests that an application processes a queue's messages."""
         if queue not in self._paths.topology.queues:
             return True
-        if queue == source.queue and not self._paths.is_dead_letter_queue(queue):
+        if queue == source.queue:
             return False
         return self._consumers is None or not self._consumers.has_application(queue)
 
