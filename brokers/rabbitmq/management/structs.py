@@ -28,12 +28,6 @@ class Whoami(ApiStruct, frozen=True, kw_only=True):
         return _parse_tags(self.tags)
 
 
-class Rate(ApiStruct, frozen=True, kw_only=True):
-    """A counter's recent increase per second."""
-
-    rate: float = 0.0
-
-
 class MessageStats(ApiStruct, frozen=True, kw_only=True):
     """Cumulative message counters since the broker began collecting the object's statistics."""
 
@@ -51,6 +45,17 @@ class MessageStats(ApiStruct, frozen=True, kw_only=True):
     redeliver: Count | None = None
     return_unroutable: Count | None = None
     drop_unroutable: Count | None = None
+
+
+class Rate(ApiStruct, frozen=True, kw_only=True):
+    """A counter's recent increase per second."""
+
+    rate: float | None = None
+
+
+class QueueStats(MessageStats, frozen=True, kw_only=True):
+    """A queue's counters, and the rates of its basic.get calls."""
+
     get_details: Rate = Rate()
     get_no_ack_details: Rate = Rate()
     get_empty_details: Rate = Rate()
@@ -303,7 +308,15 @@ class Queue(ApiStruct, frozen=True, kw_only=True):
     # The connection that owns an exclusive queue.
     owner_pid_details: MaybeDict = None
     consumer_details: list[Consumer] | None = None
-    message_stats: MaybeStats = None
+    message_stats: QueueStats | list[Any] | None = None
+
+    @property
+    def is_polled(self) -> bool:
+        """Whether a client has called basic.get within the last seconds."""
+        stats = self.message_stats
+        if not isinstance(stats, QueueStats):
+            return False
+        return any(one.rate for one in (stats.get_details, stats.get_no_ack_details, stats.get_empty_details))
 
     @property
     def stats(self) -> MessageStats:

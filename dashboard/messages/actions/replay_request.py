@@ -160,6 +160,8 @@ class ReplayRequest:
             return "A routing key requires a target exchange."
         if self.to_queue == "":
             return "The target queue name is empty."
+        if any(not queue or "\0" in queue for queue in self.retry_answers):
+            return "An answer about retries requires a queue name."
         names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost, *self.retry_answers)
         if any(name and len(name.encode()) > LONGEST_NAME for name in names):
             return TOO_LONG

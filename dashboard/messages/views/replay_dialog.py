@@ -286,8 +286,7 @@ class _ReplayDialog:
 
     def _list_retry_fields(self, report: DryRun) -> list[RetryField]:
         broker = self._access.target.broker or self._broker
-        answers = self.form.retry_answers
-        return [build_retry_field(self._rights, broker, question, answers) for question in report.retry_questions]
+        return [build_retry_field(self._rights, broker, question, self.form) for question in report.retry_questions]
 
     def _render_error(self, problem: str) -> HttpResponse:
         return render_action_error(self._request, self.verb, problem, self.back_url)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlencode
@@ -17,6 +16,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.confirmations.views import ConfirmationPrompt
 from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.forms.replay import ReplayForm
 from dashboard.messages.queries.replays.checks import PreReplayCheck
 from dashboard.messages.queries.replays.dry_run import DryRunSummary
 from dashboard.messages.queries.replays.undo import UndoNotice
@@ -66,29 +66,28 @@ class ReplayPreview:
 
 @dataclass(frozen=True, slots=True)
 class RetryField:
-    """The question whether a queue's consumer retries. One that was settled earlier is among the options."""
+    """The question whether a queue's consumer retries. Unless it decides what is sent, it is among the options."""
 
     queue: str
     field: str
     answer: str
-    is_saved: bool
+    is_prominent: bool
     is_held: bool
     # For each RabbitMQ user, the form that adds the missing permission.
     permission_links: list[tuple[str, str]]
 
 
-def build_retry_field(
-    rights: Rights, broker: Broker, question: RetryQuestion, answers: Mapping[str, str]
-) -> RetryField:
+def build_retry_field(rights: Rights, broker: Broker, question: RetryQuestion, form: ReplayForm) -> RetryField:
+    field = f"retries.{question.queue.encode().hex()}"
     rows = question.needed_permissions if rights.has_role(Role.ADMINISTRATOR, broker.pk) else ()
-    form_url = reverse("pages:access_edit", args=[broker.pk])
+    edit_url = reverse("pages:access_edit", args=[broker.pk])
     return RetryField(
         question.queue,
-        f"retries.{question.queue.encode().hex()}",
-        answers.get(question.queue, question.saved_answer),
-        is_saved=question.saved_answer == "no",
+        field,
+        form.retry_answers.get(question.queue, question.saved_answer),
+        is_prominent=question.is_held or f"prominent.{field}" in form.data,
         is_held=question.is_held,
-        permission_links=[(row.user, f"{form_url}?{urlencode(msgspec.structs.asdict(row))}") for row in rows],
+        permission_links=[(row.user, f"{edit_url}?{urlencode(msgspec.structs.asdict(row))}") for row in rows],
     )
 
 

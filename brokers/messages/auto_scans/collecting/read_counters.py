@@ -75,6 +75,8 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
     """Return the counters to store, and whether another client has removed messages since the row's last check."""
     now_ms = clock.now_ms()
     before = msgspec.convert(row.read_counters or {}, ReadCounters)
+    # Leave out a queue's rates.
+    stats = msgspec.convert(msgspec.structs.asdict(stats), MessageStats)
     if stats == MessageStats():
         # Missing counters are unknown, and may come back.
         stats = before.stats

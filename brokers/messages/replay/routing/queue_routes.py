@@ -89,10 +89,12 @@ class QueueRouteChooser:
 
     def is_storage(self, queue: str, source: Source) -> bool:
         """Return whether nothing suggests that an application processes a queue's messages."""
-        if queue not in self._paths.topology.queues:
-            return True
-        if queue == source.queue:
+        queues = self._paths.topology.queues
+        # The topology is empty if Warren may not read it.
+        if queue == source.queue and (queue in queues or not queues):
             return False
+        if queue not in queues:
+            return True
         return self._consumers is None or not self._consumers.has_application(queue)
 
     def _keep_key(self, queue: str, key: bytes, *, must_keep_key: bool) -> Destination:

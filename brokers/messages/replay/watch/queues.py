@@ -120,7 +120,6 @@ class QueueMeter:
         limits = [(one.prefetch_count or 0) if one.ack_required else 0 for one in record.consumer_details or ()]
         stats = record.stats
         auto_acks = (stats.deliver_no_ack or 0) + (stats.get_no_ack or 0)
-        fetch_rates = stats.get_details, stats.get_no_ack_details, stats.get_empty_details
         # AMQP 1.0 and MQTT consumers have no channel.
         channels = sum(bool(one.channel.name) for one in record.consumer_details or ())
         return QueueSample(
@@ -134,7 +133,7 @@ class QueueMeter:
             prefetch=sum(limits) if live and len(limits) >= consumers and all(limits) else None,
             is_live=live is not None,
             fetches=(stats.get or 0) + (stats.get_no_ack or 0) + (stats.get_empty or 0),
-            is_polled=any(one.rate > 0 for one in fetch_rates),
+            is_polled=record.is_polled,
             counts_acks=record.messages is not None and channels >= consumers,
             mean_size=(record.message_bytes_ready or 0) / max(1, record.messages_ready or 0),
         )

@@ -146,8 +146,8 @@ def test_key_is_kept_for_a_target_named_like_a_dead_letter_queue():
 
 def test_key_is_kept_unasked_if_the_error_route_depends_on_it():
     record = spring("entries", "entry")
-    assert prepare(("error.entry", b"", b"error.entry"), record, Target("own_queue")).routing_key == b"entry"
-    assert prepare(PARKED, record, Target("own_queue")).routing_key == b"ledger"
+    assert prepare(("error.entry", b"", b"error.entry"), record, Target("own_queue")).destination.must_keep_key
+    assert not prepare(PARKED, record, Target("own_queue")).destination.must_keep_key
 
 
 @all_cases("headers", [died(BILLING, LATER) | spring("invoices", "invoice"), died(BILLING, LATER, PRINT)])
