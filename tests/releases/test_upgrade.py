@@ -31,6 +31,7 @@ MIGRATED = {
     "collect.0004_pace": {"/tables/collect_pollstate/rates_ms"},
     "letters.0011_group_notes_to_history": {"/tables/letters_failuregroup/title", "/tables/letters_failuregroup/note"},
     "letters.0012_remove_group_note_and_count": {"/tables/letters_failuregroup/count"},
+    "letters.0040_enable_undo": {"/tables/letters_archivesettings/is_undo_enabled"},
     "topology.0005_delete_dismissed_advice": {"/tables/topology_dismissedadvice"},
 }
 # A restore pauses jobs, stops collecting, discards overdue notifications and marks archived messages as possibly sent.
