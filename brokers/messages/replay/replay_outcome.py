@@ -72,8 +72,7 @@ class ReplayResult:
 
 def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
     result = _describe_with_warnings(job, spec)
-    risks = load_state(job.progress).risks
-    return replace(result, warnings=(*describe_risks(risks), *result.warnings))
+    return replace(result, warnings=(*describe_risks(load_state(job.progress)), *result.warnings))
 
 
 def _describe_with_warnings(job: Job, spec: Spec) -> ReplayResult:

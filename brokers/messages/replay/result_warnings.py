@@ -5,21 +5,24 @@ No text names the target, because some users may not be allowed to see it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.queues.amqp10_use import LOST_FIELDS
 from brokers.messages.replay.preview.dry_run_report import RiskCode
+from brokers.messages.replay.state import ReplayState
 
 _POSSIBLE_LOSS = (
     "Messages may have been lost: a RabbitMQ node restarted or was unreachable, and a classic queue loses its newest "
     "dead letters in a crash. Check the application for unprocessed messages. To prevent this, use a quorum "
     "dead-letter queue or at-least-once dead-lettering."
 )
-RETRIES_UNKNOWN = (
-    "Warren couldn’t check whether the consumers may publish retries to the route that it used. The replay’s page asks "
-    "whether they retry."
+_HOW_TO_ANSWER = (
+    "If the consumer doesn’t retry by publishing, answer on the job’s page, or replay with `--doesnt-retry QUEUE` "
+    "(`doesnt_retry` in the API and MCP)."
 )
+RETRIES_UNKNOWN = f"Warren couldn’t check whether a consumer may publish retries to this route. {_HOW_TO_ANSWER}"
+RETRIES_REFUSED = f"Messages were held back because their consumer could lose a retry. {_HOW_TO_ANSWER}"
 _RISKS: dict[str, str] = {
     RiskCode.RETRIES_UNKNOWN: RETRIES_UNKNOWN,
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",
@@ -27,9 +30,10 @@ _RISKS: dict[str, str] = {
 }
 
 
-def describe_risks(codes: Iterable[str]) -> list[str]:
+def describe_risks(state: ReplayState) -> list[str]:
     """Return the warnings that change neither the outcome's value nor an exit status."""
-    return [_RISKS[code] for code in codes if code in _RISKS]
+    warnings = [_RISKS[code] for code in state.risks if code in _RISKS]
+    return [RETRIES_REFUSED, *warnings] if state.refused_queues else warnings
 
 
 def list_warnings(counts: Mapping[str, int]) -> list[str]:

@@ -18,6 +18,7 @@ from brokers.messages.replay.preview.dry_run_report import DAMAGED
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, Spec, Target, parse_replay_spec
+from brokers.messages.replay.state import load_state
 from brokers.messages.undo.attempts import count_returned_originals
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.registry.models import Broker
@@ -140,7 +141,10 @@ def _build_queue_target(queue: str) -> Target:
 
 def _explain_first_failure(job: Job) -> str:
     for line in ledger.iter_logged_messages(job.pk, ledger.STAYS):
-        return line.entry.note or f"The message was {line.outcome.description}."
+        reason = line.entry.note or f"The message was {line.outcome.description}."
+        if load_state(job.progress).refused_queues:
+            return f"{reason} To answer, use POST /replays/{job.pk}/doesnt-retry."
+        return reason
     return DAMAGED if job.counts.get("damaged") else ""
 
 

@@ -121,7 +121,8 @@ class _ReplayDialog:
     def needs_target(self) -> bool:
         """Whether the user probably has to choose or correct the target."""
         if self.preview:
-            return bool(self.preview.summary.stay) and not self.preview.summary.go
+            is_asking = any(question.is_held for question in self.preview.report.retry_questions)
+            return bool(self.preview.summary.stay) and not self.preview.summary.go and not is_asking
         has_other_target = self.form.target_kind != "own_queue"
         return self.form.has_target_error or (has_other_target and bool(self.problem))
 

@@ -4,6 +4,7 @@ import re
 from html import unescape
 
 import pytest
+from django.core.management import call_command
 
 from brokers.jobs.models import Job
 from brokers.messages.replay.recovery import ledger
@@ -112,15 +113,19 @@ def test_named_exchange_is_checked_too(watched_broker, vhost, shop, api):
     shop.wait("dead", len(BODIES))
 
 
-def test_script_can_answer_that_the_consumer_doesnt_retry(watched_broker, vhost, shop, api):
+def test_script_can_answer_that_the_consumer_doesnt_retry(watched_broker, vhost, shop, api, capsys):
     shop.dead_letter(BODIES)
     add_subscriber(shop)
     with run_retrying_consumer(shop, write="^orders$"):
         held = run_replay(api, watched_broker, vhost)
-        note = get_first_note(held)
-        assert "`--doesnt-retry work`" in note
-        assert "also sends copies to audit" in note
-        assert api.get(f"/replays/{held.pk}")["retry_questions"] == ["work"]
+        assert "also send copies to audit" in get_first_note(held)
+        shown = api.get(f"/replays/{held.pk}")
+        assert shown["retry_questions"] == ["work"]
+        assert "--doesnt-retry" in shown["outcome_summary"]
+        with pytest.raises(SystemExit):
+            call_command("replay", watched_broker.name, vhost, "dead", "--dry-run")
+        assert "`--doesnt-retry work`" in capsys.readouterr().err
+        call_command("replay", watched_broker.name, vhost, "dead", "--dry-run", "--doesnt-retry", "work")
         assert run_replay(api, watched_broker, vhost, doesnt_retry=["work"], first=5).counts["sent"] == 5
         assert run_replay(api, watched_broker, vhost).counts["sent"] == len(BODIES) - 5
     assert AuditEntry.objects.filter(action="letters.answer_retries").count() == 1

@@ -69,6 +69,7 @@ class RetryQuestion:
     queue: str
     saved_answer: str
     is_held: bool
+    is_unanswered: bool
     needed_permissions: tuple[PermissionRow, ...]
 
 
@@ -118,4 +119,13 @@ class DryRun:
 
     @property
     def warnings(self) -> list[str]:
-        return [f"{risk.title}. {risk.detail}" for risk in self.risks]
+        """The risks as text for scripts, with how to answer the open questions."""
+        asked = [one.queue for one in self.retry_questions if one.is_held or one.is_unanswered]
+        return [*(f"{risk.title}. {risk.detail}" for risk in self.risks), *map(describe_how_to_answer, asked)]
+
+
+def describe_how_to_answer(queue: str) -> str:
+    return (
+        f"If the consumer of {queue} doesn’t retry through the exchange that it received, or may write there, replay "
+        f"with `--doesnt-retry {queue}`, or with `doesnt_retry` in the API or MCP."
+    )

@@ -11,7 +11,6 @@ from brokers.messages.replay.preparing.outgoing import Outgoing
 from brokers.messages.replay.preview.dry_run_report import RetryQuestion, Risk, RiskCode
 from brokers.messages.replay.routing.choices import RETRIES, load_choice
 from brokers.messages.replay.routing.consumers import fetch_consumers
-from brokers.messages.replay.routing.queue_routes import describe_how_to_answer
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.permissions.model import PermissionRow
 from brokers.rabbitmq.policies.policy import find_matching_policy
@@ -82,6 +81,7 @@ class RiskCheck:
                 queue,
                 load_choice(*place, queue, RETRIES),
                 is_held=queue in self.refused_queues,
+                is_unanswered=queue in self.unanswered_queues,
                 needed_permissions=tuple(rows.values()),
             )
             for queue, rows in sorted(self._asked.items())
@@ -124,7 +124,7 @@ class RiskCheck:
         return Risk(
             RiskCode.RETRIES_UNKNOWN,
             f"Warren can’t check whether the consumer of {queue} may publish retries to this route",
-            f"{kept} {describe_how_to_answer(queue)}",
+            kept,
         )
 
     def _find_federation_policy(self, name: bytes) -> str:

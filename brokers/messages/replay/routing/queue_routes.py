@@ -152,28 +152,17 @@ class QueueRouteChooser:
         addition = f"|^{re.escape(exchange)}$"
         if access.refused:
             problem = f"its user {', '.join(row.user for row in access.refused)} may not write to {exchange}"
-            remedy = f"Add `{addition}` to that user’s write permission."
+            remedy = f"Add `{addition}` to that user’s write permission, or answer that it doesn’t retry."
         else:
             problem = f"Warren can’t check whether its user may write to {exchange}"
-            remedy = f"Give that user the write permission on {exchange}."
-        parts = [
-            f"The consumer of {queue} could lose a retry, because {problem}.",
-            remedy,
-            describe_how_to_answer(queue),
-        ]
+            remedy = "Give it that permission, and answer that it may write there."
+        parts = [f"The consumer of {queue} could lose a retry, because {problem}.", remedy]
         others = self._paths.find_receivers(source.received) - {queue} if source.received else frozenset()
         if others and self._target.kind == "own_queue":
             names = format_truncated_list(sorted(others)[:_MAX_NAMED], len(others))
-            parts.append(f"Or choose the original exchange as the target, which also sends copies to {names}.")
+            parts.append(f"The original exchange would also send copies to {names}.")
         needed = tuple(msgspec.structs.replace(row, write=row.write + addition) for row in access.refused)
         return Destination(held=" ".join(parts), asked_queue=queue, needed_permissions=needed)
-
-
-def describe_how_to_answer(queue: str) -> str:
-    return (
-        "If it doesn’t retry through the exchange that it received, or may write there, answer that on the page, or "
-        f"pass `--doesnt-retry {queue}` to the command or `doesnt_retry` to the API or MCP."
-    )
 
 
 def _is_own(exchange: bytes) -> bool:

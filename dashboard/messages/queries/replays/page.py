@@ -18,7 +18,7 @@ from brokers.messages.models import LedgerBatch
 from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.replay_outcome import Outcome, ReplayResult
-from brokers.messages.replay.result_warnings import RETRIES_UNKNOWN
+from brokers.messages.replay.result_warnings import RETRIES_REFUSED, RETRIES_UNKNOWN
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
@@ -110,8 +110,8 @@ class ReplayPage:
 
     @property
     def warnings(self) -> list[str]:
-        """Unknown retries have their own card."""
-        return [warning for warning in self.result.warnings if warning != RETRIES_UNKNOWN]
+        """Retries have their own card."""
+        return [warning for warning in self.result.warnings if warning not in {RETRIES_UNKNOWN, RETRIES_REFUSED}]
 
     @property
     def retry_questions(self) -> list[str]:
