@@ -51,7 +51,9 @@ def test_replay_to_an_amqp10_consumer_finishes(clients, shop):
             receiver = connection.create_receiver("/queues/work", credit=50)
             bodies = []
             for _ in range(COUNT):
-                bodies.append(bytes(receiver.receive(scale_timeout(40)).body))
+                # The body is valid only while its message exists.
+                message = receiver.receive(scale_timeout(40))
+                bodies.append(bytes(message.body))
                 receiver.accept()
         return bodies
 

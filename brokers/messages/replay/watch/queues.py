@@ -14,13 +14,14 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.sources.disk_write import DiskWriteWait, delays_writes
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 
 _STATS_CACHE_S = 1.0
 _RETRY_S = 30.0
+_RESOURCE_LOCKED = 405
 REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
 _DOUBTED = frozenset({MessageOutcome.DOUBT, MessageOutcome.ARRIVED, MessageOutcome.SENT_AGAIN, MessageOutcome.STORED})
 
@@ -67,7 +68,7 @@ class QueueMeter:
         self._waits: dict[str, DiskWriteWait] = {}
 
     def fetch_live_counts(self, queue: str) -> tuple[int, int] | None:
-        """Return the numbers of ready messages and consumers, or None if the queue is missing or access is refused."""
+        """Count ready messages and consumers. Return None if the queue is missing, exclusive or forbidden."""
         if clock.monotonic() < self._retry_at.get(queue, 0.0):
             return None
         if self._connection is None:
@@ -75,7 +76,9 @@ class QueueMeter:
         channel = self._connection.get_request_channel()
         try:
             return channel.fetch_queue_counts(queue.encode())
-        except (ForbiddenError, NotFoundError):
+        except BrokerError as error:
+            if not isinstance(error, ForbiddenError | NotFoundError) and error.status != _RESOURCE_LOCKED:
+                raise
             # RabbitMQ logs each refusal.
             self._retry_at[queue] = clock.monotonic() + _RETRY_S
             return None
