@@ -87,7 +87,7 @@ def test_other_subscribers_get_no_copy(vhost, shop, register_with_permissions):
 def test_key_that_an_earlier_replay_replaced_is_restored(broker, vhost, shop):
     registered = register_test_broker(broker)
     shop.channel.queue_bind("dead", "dlx", "billing")
-    replay(registered, vhost, target=Target("own_queue"))
+    replay(registered, vhost, target=Target("exchange", key="billing"))
     assert reject(shop) == ("", "billing")
     replay(registered, vhost, target=KEEP)
     assert reject(shop) == ("orders", "pay.captured")

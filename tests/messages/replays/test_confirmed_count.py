@@ -38,16 +38,18 @@ def post(admin, watched_broker, vhost):
 
 
 @pytest.mark.slow
-def test_replaying_into_a_full_queue_requires_confirmation(any_broker, vhost, shop, post):
+def test_unpaced_replay_into_a_full_queue_requires_confirmation(any_broker, vhost, shop, post):
     shop.dead_letter([b"a", b"b", b"c"])
     shop.channel.queue_declare("small", durable=True, arguments={"x-max-length": 4})
     shop.channel.queue_bind("small", "orders", "#")
-    clean = post(dry_run=True)[1]
+    fan_out = {"max_backlog": None, "to_original_exchange": True}
+    clean = post(**fan_out, dry_run=True)[1]
     assert clean["full"] == []
     for _ in range(2):
         shop.channel.basic_publish("", "small", b"old")
 
-    for fields in ({}, {"to_queue": "small"}, {"confirmation": clean["confirmation"]}, {"expected_messages": 3}):
+    named = {"max_backlog": None, "to_queue": "small"}
+    for fields in (fan_out, named, fan_out | {"confirmation": clean["confirmation"]}, named | {"expected_messages": 3}):
         status, problem = post(**fields)
         assert (status, "small holds at most 4" in problem.get("detail", "")) == (409, True), fields
     assert not Job.objects.exists()
@@ -55,9 +57,9 @@ def test_replaying_into_a_full_queue_requires_confirmation(any_broker, vhost, sh
     assert post(to_own_queue=True, expected_messages=1)[0] == 201
     assert run_job_inline(Job.objects.get()).counts["sent"] == 1
     shop.channel.basic_publish("", "small", b"old")
-    warned = post(dry_run=True)[1]
+    warned = post(**fan_out, dry_run=True)[1]
     assert warned["full"]
-    assert post(confirmation=warned["confirmation"])[0] == 201
+    assert post(**fan_out, confirmation=warned["confirmation"])[0] == 201
 
 
 @pytest.mark.gate

@@ -60,6 +60,9 @@ def test_old_url_redirects_with_its_parameters(watched_broker, admin):
 @pytest.mark.slow
 def test_consumer_gets_the_previewed_routing_key(watched_broker, vhost, shop, admin):
     shop.dead_letter([b"a", b"b"], build_properties)
+    # With another subscriber, the original route is no option.
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
     kept = open_replay_dialog(admin, watched_broker, vhost, first="1")
     assert "Consumers get the routing key order.created" in kept.text
     assert "The routing key changes" not in kept.text
@@ -83,10 +86,10 @@ def test_saved_header_edit_applies_until_it_is_deleted(watched_broker, vhost, sh
     assert run_and_receive(shop) == [("order.created", 0, None)]
 
     api = make_api_client(make_user("api", Role.ADMINISTRATOR))
-    start_by_api(api, watched_broker, vhost, first=1, to_own_queue=True, keep_routing_key=True)
+    start_by_api(api, watched_broker, vhost, first=1)
     assert run_and_receive(shop) == [("order.created", 0, "acme-1")]
-    start_by_api(api, watched_broker, vhost, first=1, to_own_queue=True, header_edits={"x-retries": "keep"})
-    assert run_and_receive(shop) == [("work", 5, "acme-0")]
+    start_by_api(api, watched_broker, vhost, first=1, header_edits={"x-retries": "keep"})
+    assert run_and_receive(shop) == [("order.created", 5, "acme-0")]
 
     saved = open_replay_dialog(admin, watched_broker, vhost)
     assert "Reset to 0 (saved)" in saved.text
@@ -153,8 +156,9 @@ def test_moving_into_a_full_queue_warns_without_reading(watched_broker, vhost, q
     assert "can’t hold all the messages" in dialog.text
     assert (dialog.button, reads) == ("Move up to 2 messages", [])
     dialog.submit(do="start")
-    run_job()
-    assert quorum_shop.bodies("small") == [b"b"]
+    assert run_job().state == "paused"
+    assert quorum_shop.bodies("small") == [b"a"]
+    quorum_shop.wait("work", 1)
 
 
 @pytest.mark.slow

@@ -34,9 +34,7 @@ class ConservationError(AssertionError):
 class Run:
     """The public methods are phases, in order. Without a kill, only `play_history` and `finish` apply."""
 
-    def __init__(
-        self, scenario: Scenario, broker: TestBroker, warren: Warren, network: Network, *, can_keep_key: bool
-    ) -> None:
+    def __init__(self, scenario: Scenario, broker: TestBroker, warren: Warren, network: Network) -> None:
         self.scenario = scenario
         self.totals: Counter[str] = Counter()
         self.error = ""
@@ -44,7 +42,6 @@ class Run:
         self._broker = broker
         self._warren = warren
         self._network = network
-        self._can_keep_key = can_keep_key
         self._application = Application(scenario)
         self._stored: list[Stored] = []
         self._history: list[Step] = []
@@ -172,11 +169,11 @@ class Run:
     def _start_replay(self, **options: Any) -> None:
         step = self._judge.step
         options |= {"broker_id": self._warren.broker_id, "vhost": self.vhost, "queue": step.dlq}
-        options |= {"inbox": step.from_archive, "often": True, "to_own_queue": step.target == "own_queue"}
+        options |= {"inbox": step.from_archive, "often": True, "to_original_exchange": step.target == "origin"}
+        # The steps replay to failing consumers and full queues on purpose. tests/soak/default_replay has the defaults.
+        options |= {"keep_routing_key": step.keep_routing_key, "pause_on_failures": False, "max_backlog": None}
         if step.named_queue:
             options[f"to_{step.target}"] = step.named_queue
-        if step.keep_routing_key and self._can_keep_key:
-            options["keep_routing_key"] = True
         self._start_job("replays", options)
 
     def _start_job(self, path: str, body: dict[str, Any]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -13,7 +12,7 @@ from pathlib import Path
 from tests.soak.conservation.network import Network
 from tests.soak.conservation.run import ConservationError, Run
 from tests.soak.conservation.scenario import Scenario
-from tests.soak.kills.warren import OTHER_CHECKOUT, Warren
+from tests.soak.kills.warren import Warren
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.rabbitmq.own_broker import OwnBroker
 
@@ -30,16 +29,10 @@ class Testbed:
         self._broker = broker
         self._network = network
         self._warren = warren
-        self._can_keep_key = True
-        if OTHER_CHECKOUT:
-            self._can_keep_key = "keep_routing_key" in json.dumps(warren.call_api("GET", "openapi.json"))
 
     def play(self, scenarios: Sequence[Scenario]) -> list[Run]:
         """Play scenarios that have either no kill or the same victim. A failed run has an `error`."""
-        runs = [
-            Run(scenario, self._broker, self._warren, self._network, can_keep_key=self._can_keep_key)
-            for scenario in scenarios
-        ]
+        runs = [Run(scenario, self._broker, self._warren, self._network) for scenario in scenarios]
         self.runs += runs
         if scenarios[0].kill:
             _advance_all(runs, Run.play_history, Run.prepare_kill)

@@ -33,7 +33,7 @@ class User:
 
     def replay(self, **options: Any) -> None:
         """A rate limit frees the job's slot, so that all operations can run at once."""
-        options |= self._place | {"to_own_queue": True, "allow_policy": True, "rate": 150}
+        options |= self._place | {"rate": 150}
         preview = self._post("replays", options | {"dry_run": True})
         assert self._post("replays", options | {"confirmation": preview["confirmation"]})["keeps_undo"]
 
