@@ -79,11 +79,13 @@ def test_backlog_stays_within_the_limit(shop, watched_broker, vhost):
     assert 0 < max(depths) <= 100
 
 
-def test_replay_pauses_if_nothing_consumes_the_target(shop, watched_broker, vhost, monkeypatch):
+def test_replay_pauses_if_the_consumer_is_stuck(shop, watched_broker, vhost, monkeypatch):
     monkeypatch.setattr(monitor, "MAX_STALL_S", 1.0)
     expire_numbers(shop, 700)
+    shop.channel.basic_qos(prefetch_count=1)
+    shop.channel.basic_consume("work", lambda *_: None)
     job = replay(watched_broker, vhost, **PROTECTED)
-    assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 500, 200)
+    assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 499, 200)
     assert "haven’t been acked" in job.detail
 
 
