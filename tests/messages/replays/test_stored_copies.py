@@ -128,8 +128,8 @@ def test_put_back_skips_only_the_originals_that_came_back(watched_broker, vhost,
     assert sorted(shop.bodies("work")) == bodies
 
 
-@pytest.mark.parametrize(("query", "count"), [("", 2), ("?skip_returned=true", 1)])
-def test_api_puts_back_everything_unless_asked(watched_broker, vhost, shop, api, query, count):
+@pytest.mark.parametrize(("query", "count"), [("", 1), ("?skip_returned=false", 2)])
+def test_api_skips_returned_originals_unless_asked(watched_broker, vhost, shop, api, query, count):
     shop.dead_letter([b"a", b"b"])
     job = replay(watched_broker, vhost, keeps_undo=True)
     reject_first(shop, 1)
