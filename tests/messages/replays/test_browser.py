@@ -73,6 +73,9 @@ def test_dialog_scans_a_quorum_queue_and_keeps_the_input(
 ) -> None:
     shop = Shop(any_broker, vhost, "quorum")
     shop.dead_letter([b"a", b"b", b"c"])
+    # With another subscriber, the original route is no option.
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
     try:
         sign_in_page(page, shop_dashboard)
         page.goto(f"{shop_dashboard.url}/dead-letters")
