@@ -69,9 +69,12 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
         page.get_by_role("link", name="Replay 9,000…").click()
         replay = dialog.get_by_role("button", name="Replay 9,000 messages")
         expect(replay).to_be_visible()
-    replay.click()
-    expect(page.get_by_text("Queue work has no consumers for")).to_be_visible(timeout=scale_timeout(JOB_MS))
-    assert shop.count("work") == 500
+    with shop.connection.channel() as stuck:
+        stuck.basic_qos(prefetch_count=1)
+        stuck.basic_consume("work", lambda *_: None)
+        replay.click()
+        expect(page.get_by_text("hasn’t yet reported acks")).to_be_visible(timeout=scale_timeout(JOB_MS))
+        assert shop.count("work") == 499
     confirm(page, page.get_by_role("button", name="Disable protection"))
     assert (shop.count("work"), shop.count("dead")) == (9000, 11_000)
     shop.channel.queue_purge("work")
