@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import msgspec
 
 from brokers.jobs.models import Job
-from brokers.messages.queues.free_space import get_limits_that_drop_messages
 from brokers.messages.replay.preview.dry_run_report import DryRun
-from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST, describe_overflows
+from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST, describe_overflows, find_dropping_limits
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.spec import parse_replay_spec
@@ -112,19 +112,13 @@ def can_replay_overflow_target_queue(broker: Broker, request: ReplayRequest, rea
     except ForbiddenError:
         return False  # a dry run would be refused too; the replay itself needs fewer permissions
     source = request.queue if (target, vhost) == (broker, request.vhost) and not request.from_archive else None
-    limited, limit_names = [], set[str]()
-    for name, queue in topology.queues.items():
-        limits = get_limits_that_drop_messages(
-            msgspec.structs.replace(queue, effective_policy_definition=dict(topology.get_effective_policy(queue)))
-        )
-        if limits and name != source and request.to_queue in {None, name} and queue.type != "stream":
-            limited.append(queue)
-            limit_names.update(limits)
-    if ready is None or "max-length-bytes" in limit_names or len(limited) > ASKED_AT_MOST:
+    names = [name for name in topology.queues if name != source and request.to_queue in {None, name}]
+    limited = {name: limits for name in names if (limits := find_dropping_limits(topology, name))}
+    limits_bytes = any("max-length-bytes" in limits for limits in limited.values())
+    if ready is None or limits_bytes or len(limited) > ASKED_AT_MOST:
         return bool(limited)
-    return bool(
-        describe_overflows(target, vhost, [(queue, min(ready, request.first or ready)) for queue in limited], 0)
-    )
+    counts = Counter(dict.fromkeys(limited, min(ready, request.first or ready)))
+    return bool(describe_overflows(target, vhost, topology, counts, 0))
 
 
 def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Sequence[tuple[int, int]] | None) -> Preview:

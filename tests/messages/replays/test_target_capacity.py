@@ -72,6 +72,12 @@ def test_replay_pauses_until_such_a_target_has_a_consumer(watched_broker, vhost,
         wait_until_processed(application.processed, 30)
 
 
+def test_unpaced_replay_is_refused_by_a_limit_that_was_just_set(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 30, max_length=7)
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead", "max_backlog": None}
+    assert "work holds at most 7 messages" in api.call("POST", "/replays", body).json()["detail"]
+
+
 def test_replay_pauses_if_a_repeated_failure_would_be_dropped(watched_broker, vhost, shop, api):
     fail_numbers(shop, 5)
     shop.channel.queue_delete("work")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable
 from dataclasses import replace
 
 from brokers.messages.queues.counts import fetch_queue_counts
@@ -19,7 +18,6 @@ from brokers.messages.replay.routing.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology
@@ -42,8 +40,9 @@ def extrapolate_counts(report: DryRun, spec: Spec) -> Counter[str]:
 
 def add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
     """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
-    reached = [(topology.queues[name], count) for name, count in extrapolate_counts(report, spec).items()]
-    return replace(report, full=describe_overflows(broker, vhost, reached, report.size))
+    return replace(
+        report, full=describe_overflows(broker, vhost, topology, extrapolate_counts(report, spec), report.size)
+    )
 
 
 def predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker, vhost: str) -> tuple[str, ...]:
@@ -51,8 +50,10 @@ def predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker, 
 
     A dry run uses this check when it can't read the messages and knows only their number. Raises BrokerError.
     """
-    queue = fetch_topology(broker, vhost).queues.get(spec.target.queue) if spec.target.kind == "queue" else None
-    return () if queue is None else describe_overflows(broker, vhost, [(queue, min(total, spec.first or total))], 0)
+    if spec.target.kind != "queue":
+        return ()
+    counts = Counter({spec.target.queue: min(total, spec.first or total)})
+    return describe_overflows(broker, vhost, fetch_topology(broker, vhost), counts, 0)
 
 
 def describe_rejection_risk(name: str, topology: Topology) -> str:
@@ -71,30 +72,33 @@ def describe_dead_end(paths: MessagePaths, queue: str, routing_key: bytes, maske
     return f"{name} dead-letters to {where}, which has no binding for the routing key {key or '(empty)'}. {remedy}"
 
 
+def find_dropping_limits(topology: Topology, name: str) -> dict[str, int]:
+    """Return the length limits at which a queue drops messages. Its statistics would miss a new policy."""
+    queue = topology.queues.get(name)
+    if queue is None or queue.type == "stream":
+        return {}
+    queue = topology.permanent_policies.apply_to_queue(queue)
+    # `forecast_unsendable_messages` covers the copies that a rejecting queue would dead-letter.
+    return {} if get_limits_that_reject_messages(queue) else get_limits_that_drop_messages(queue)
+
+
 def describe_overflows(
-    broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float
+    broker: Broker, vhost: str, topology: Topology, counts: Counter[str], size: float
 ) -> tuple[str, ...]:
     """Return a warning for each queue that would drop messages to make room for replayed ones.
 
-    `reached` holds (queue, number of replayed messages) pairs, and `size` is the average message size in bytes. Raises
+    `counts` has each queue's number of replayed messages, and `size` is their average size in bytes. Raises
     BrokerError.
     """
-    more: Counter[str] = Counter()
-    for queue, count in reached:
-        if queue.type != "stream" and (queue.declared_arguments or queue.policy or queue.operator_policy):
-            more[queue.name] += count
-    management, details = get_api_as_management_user(broker), []
-    for name, count in more.most_common(ASKED_AT_MOST):
+    management = get_api_as_management_user(broker)
+    limited = [(name, count) for name, count in counts.most_common() if find_dropping_limits(topology, name)]
+    details = []
+    for name, count in limited[:ASKED_AT_MOST]:
         try:
             record = management.fetch_queue(vhost, name)
         except (ForbiddenError, NotFoundError):
             continue
-        if get_limits_that_reject_messages(record):
-            # It drops nothing, and `forecast_unsendable_messages` covers the copies that it would dead-letter.
-            continue
-        limits = get_limits_that_drop_messages(record)
-        if not limits:
-            continue
+        limits = find_dropping_limits(topology, name)
         # The statistics are seconds old, and a new queue has none yet.
         with connect(get_amqp_address(broker, vhost), "Warren: dry run") as connection:
             ready, _ = fetch_queue_counts(connection, name)

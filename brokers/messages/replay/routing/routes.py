@@ -21,7 +21,6 @@ from brokers.messages.queues.free_space import (
 from brokers.messages.replay.preparing.outgoing import Outgoing
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.topology.reading import Topology
 
 _CACHED_AT_MOST = 10_000
@@ -79,8 +78,6 @@ class Routes:
 
     def __init__(self, topology: Topology) -> None:
         self.topology = topology
-        policies = tuple(policy for policy in topology.policies.values() if not is_temporary_policy(policy.name))
-        self._policies = VhostPolicies(policies, topology.operator_policies, topology.version)
         self._reads_headers = any(topology.router.get_exchange_type(name) == "headers" for name in topology.exchanges)
         self._by_key: dict[tuple[bytes, bytes], Route] = {}
         self._by_names: dict[tuple[str, ...], Route] = {}
@@ -118,7 +115,7 @@ class Routes:
 
     def _get_target_queue(self, name: str) -> TargetQueue:
         if name not in self._queues:
-            queue = self._policies.apply_to_queue(self.topology.queues[name])
+            queue = self.topology.permanent_policies.apply_to_queue(self.topology.queues[name])
             settings = self.topology.dead_letter_settings_by_queue[name]
             self._queues[name] = TargetQueue(
                 name,
