@@ -105,13 +105,13 @@ def resume_job(job_id: int) -> Job:
     return job
 
 
-def cancel_job(job_id: int) -> Job:
+def cancel_job(job_id: int, detail: str = "The job was canceled.") -> Job:
     """Cancel a job as soon as it can safely stop. Raises JobEndedError or Job.DoesNotExist."""
     with _lock_unfinished_job(job_id) as job:
         if job.state == JobState.RUNNING:
             job.asked = JobRequest.CANCEL
         else:
-            end_job(job, JobState.CANCELLED, "The job was canceled.")
+            end_job(job, JobState.CANCELLED, detail)
     return job
 
 

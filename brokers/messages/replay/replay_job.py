@@ -11,9 +11,10 @@ from django.db import transaction
 from django.db.models import Q, QuerySet
 
 from brokers.jobs import services as jobs
-from brokers.jobs.models import LIVE, Job
+from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.replay.attachment import Attachment, save_attachment
-from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
+from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec, serialize_replay_spec
+from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
 
 
@@ -27,12 +28,25 @@ def get_exclusive_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
     return Job.objects.filter(source=build_queue_lock_key(broker_id, vhost, queue), share_key=None)
 
 
-def find_conflicting_job(broker_id: int, spec: Spec, attachment: Attachment | None) -> Job | None:
+def find_conflicting_job(broker_id: int, spec: Spec, attachment: Attachment | None, by_whom: str) -> Job | None:
     """Return an unfinished job that keeps this one from starting."""
+    others = _get_overlapping_jobs(broker_id, spec, attachment)
+    return next((job for job in others if not _is_replaced(job, spec, by_whom)), None)
+
+
+def _get_overlapping_jobs(broker_id: int, spec: Spec, attachment: Attachment | None) -> QuerySet[Job]:
     others = Job.objects.filter(source=build_queue_lock_key(broker_id, spec.vhost, spec.queue), state__in=LIVE)
     if share_key := _build_share_key(spec, attachment):
-        others = others.filter(Q(share_key=None) | Q(share_key=share_key))
-    return others.first()
+        return others.filter(Q(share_key=None) | Q(share_key=share_key))
+    return others
+
+
+def _is_replaced(job: Job, spec: Spec, by_whom: str) -> bool:
+    """A script can only repeat its request, so a job that paused for lack of space must not block that."""
+    if job.state != JobState.PAUSED or job.by_whom != by_whom or not load_state(job.progress).lacks_space:
+        return False
+    earlier = parse_replay_spec(job.params)
+    return (earlier.select, earlier.from_archive, earlier.undo_of) == (spec.select, spec.from_archive, spec.undo_of)
 
 
 def _build_share_key(spec: Spec, attachment: Attachment | None) -> str | None:
@@ -63,8 +77,10 @@ def start_replay(
     if source:
         # The lock keeps two conflicting requests from both passing the check.
         Broker.objects.select_for_update(no_key=True).filter(pk=broker.pk).first()
-        if other := find_conflicting_job(broker.pk, spec, attachment):
-            raise jobs.BusyError(other)
+        for other in _get_overlapping_jobs(broker.pk, spec, attachment).select_for_update(no_key=True):
+            if not _is_replaced(other, spec, by_whom):
+                raise jobs.BusyError(other)
+            jobs.cancel_job(other.pk, "A new job for the same messages replaced this paused one.")
     job = jobs.create_job(
         REPLAY,
         title=title,

@@ -90,6 +90,7 @@ class _Backoff:
 
 def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
     backoff = _Backoff()
+    _record_lack_of_space(running, lacks_space=False)
     # On every start or resume, assume that messages may have been sent without a recorded confirm.
     _record_unconfirmed_messages(running, doubt_log.Cause.WARREN_STOPPED)
     was_interrupted = True
@@ -102,6 +103,7 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
         except ReplayPausedError as error:
             if one_pass.spec.is_synchronous:
                 raise
+            _record_lack_of_space(running, lacks_space=True)
             running.pause(error.detail)
         except ForbiddenError as error:
             # A retry would be denied too.
@@ -122,6 +124,11 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
             _sleep_interruptibly(running, rest_s)
         _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
     _record_result(running, one_pass)
+
+
+def _record_lack_of_space(running: RunningJob, *, lacks_space: bool) -> None:
+    with edit_state(running) as state:
+        state.lacks_space = lacks_space
 
 
 def _stop_retrying(running: RunningJob, one_pass: _Attempt, error: BrokerError | QueueBusyError) -> JobFailedError:

@@ -51,6 +51,8 @@ class ReplayState(msgspec.Struct):
     was_nacked: bool = msgspec.field(default=False, name="nacked")
     was_target_unavailable: bool = msgspec.field(default=False, name="target_unavailable")
 
+    # The job paused because the target or the undo space can't take its next message.
+    lacks_space: bool = False
     # Why the replay isn't sending right now, for display.
     stall_reason: str = msgspec.field(default="", name="waits_for")
     is_waiting_for_consumers: bool = msgspec.field(default=False, name="waits_for_consumers")

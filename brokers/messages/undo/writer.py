@@ -166,7 +166,7 @@ class UndoWriter:
             f"call POST /replays/{self._job.pk}/disable-undo and then /resume in the API."
         )
         if spec.target.is_for_consumers and spec.settles is None:
-            detail += " With the command, cancel this job and run it again with --no-undo."
+            detail += " With the command, run it again with --no-undo."
         return ReplayPausedError(detail)
 
 

@@ -173,7 +173,7 @@ def _describe_message_changes(report: Json) -> Iterator[str]:
         if change["part"] == "routing_key":
             example = f" ({change['before']!r} → {change['after']!r})" if change["after"] else ""
             count = format_message_count(change["count"])
-            yield f"{count} would get a different routing key{example}.."
+            yield f"{count} would get a different routing key{example}."
     for header in report.get("kept_headers", ()):
         if header["is_retry_counter"]:
             yield f"The header {header['name']!r} seems to be a retry counter. To reset it, use --reset-header."
@@ -189,11 +189,9 @@ def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Jso
     Return an empty list if the replay succeeded.
     """
     lines = [f"{format_message_count(counts[name])} {text}" for name, text in _UNDELIVERED.items() if counts[name]]
-    if lines:
-        lines.append(f"See {url}")
     if state != "done":
         lines.insert(0, f"Replay {replay_id} {_ENDINGS[state]}. {reason}")
-    return lines
+    return [*lines, f"See {url}"] if lines else []
 
 
 def _is_outcome_pending(replay: Json, waited_s: float, wait: int | None) -> bool:

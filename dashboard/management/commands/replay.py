@@ -61,7 +61,7 @@ class Command(LocalFlowCommand):
         try:
             job = start_audited_replay(access, request, consent=consent)
         except jobs.BusyError as error:
-            raise CommandError(str(error)) from error
+            raise CommandError(f"{error} See {_build_replay_url(error.job)}") from error
         return StartedReplay(job.pk, _build_replay_url(job), job.title, _describe_collected(broker, request))
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:

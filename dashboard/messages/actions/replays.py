@@ -208,7 +208,7 @@ def _refuse_if_target_would_overflow(actor: Actor, broker: Broker, request: Repl
 
     Raises BrokerError if the check itself fails.
     """
-    if find_conflicting_job(broker.pk, request.job_spec, request.attachment):
+    if find_conflicting_job(broker.pk, request.job_spec, request.attachment, actor.who):
         return  # `start` refuses, and names that job
     # The job sets a temporary policy in any case, so its check may too.
     request = replace(request, allow_policy=True)

@@ -86,9 +86,31 @@ def test_replay_pauses_if_a_repeated_failure_would_be_dropped(watched_broker, vh
     assert (job.state, shop.count("work")) == ("paused", 0)
     assert "would drop a message that fails there again" in job.detail
 
-    api.call("POST", f"/replays/{job.pk}/cancel")
     run_replay(api, watched_broker, vhost, max_backlog=None)
     assert shop.count("work") == 5
+
+
+def test_repeated_request_replaces_its_paused_job(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 30, max_length=7)
+    first = run_replay(api, watched_broker, vhost)
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead"}
+    assert api.call("POST", "/replays", body | {"filters": {"reason": "expired"}}).status_code == 409
+    overflowing = api.call("POST", "/replays", body | {"max_backlog": None})
+    assert "Nothing was sent" in overflowing.json()["detail"]
+    assert Job.objects.get(pk=first.pk).state == "paused"
+
+    with Application(shop, prefetch=1) as application:
+        assert run_replay(api, watched_broker, vhost).state == "done"
+        wait_until_processed(application.processed, 30)
+    assert Job.objects.get(pk=first.pk).state == "cancelled"
+
+
+def test_job_that_a_user_paused_is_not_replaced(watched_broker, vhost, shop, api):
+    fail_numbers(shop, 3)
+    body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead"}
+    job_id = api.call("POST", "/replays", body).json()["id"]
+    api.call("POST", f"/replays/{job_id}/pause")
+    assert api.call("POST", "/replays", body).status_code == 409
 
 
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
