@@ -89,9 +89,8 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     except (KeyboardInterrupt, CliError):
         print_to_stderr(f"Replay {replay_id} is still running. To cancel it, use {url}")
         raise
-    outcome = replay.get("outcome", "unknown")
-    if "outcome_summary" in replay:
-        print_to_stderr(replay["outcome_summary"])
+    outcome = replay["outcome"]
+    print_to_stderr(replay["outcome_summary"])
     print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
@@ -100,12 +99,12 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
 
 
 def _print_dry_run(report: Json, *, compact: bool) -> int:
-    if report.get("needs_policy"):
+    if report["needs_policy"]:
         report["why"] = f"No messages were read, because that requires a temporary policy. {ALLOW_POLICY_HINT}"
     print_json(report, indent=None, compact=compact)
     for line in _describe_dry_run(report):
         print_to_stderr(line)
-    if note := report.get("collected_note"):
+    if note := report["collected_note"]:
         print_to_stderr(note)
     return int(bool(report["why"] or report["stay"] or report["full"]))
 
@@ -159,27 +158,27 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
     if report["lost_if_rejected"]:
         yield f"Messages that are rejected again will be lost: {report['lost_if_rejected']}"
     yield from report["full"]
-    yield from report.get("warnings", ())
-    if warning := report.get("redelivery_warning"):
+    yield from report["warnings"]
+    if warning := report["redelivery_warning"]:
         yield warning
     yield from _describe_message_changes(report)
-    if undo := report.get("undo"):
+    if undo := report["undo"]:
         yield undo
 
 
 def _describe_message_changes(report: Json) -> Iterator[str]:
     """Text from messages is quoted, which escapes control characters."""
-    for change in report.get("changes", ()):
+    for change in report["changes"]:
         if change["part"] == "routing_key":
             example = f" ({change['before']!r} → {change['after']!r})" if change["after"] else ""
             count = format_message_count(change["count"])
             yield f"{count} would get a different routing key{example}."
-    for header in report.get("kept_headers", ()):
+    for header in report["kept_headers"]:
         if header["is_retry_counter"]:
             yield f"The header {header['name']!r} seems to be a retry counter. To reset it, use --reset-header."
-    for exchange in report.get("replay_exchanges", ()):
+    for exchange in report["replay_exchanges"]:
         yield f"To keep routing keys, Warren would use the exchange {exchange!r}, and declare it if it is missing."
-    if copies := report.get("safety_copies"):
+    if copies := report["safety_copies"]:
         yield f"{format_message_count(copies)} may not reach the source queue. Warren would archive safety copies."
 
 
@@ -196,10 +195,9 @@ def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Jso
 
 def _is_outcome_pending(replay: Json, waited_s: float, wait: int | None) -> bool:
     """Return whether a command should keep waiting after its replay has ended. `wait` is the value of --wait."""
-    outcome, is_watching = replay.get("outcome"), bool(replay.get("watching"))
-    if wait is None:
+    if wait is None or not replay["watching"]:
         return False
-    return is_watching and outcome in {"waiting", "processing", "unknown"} and waited_s < wait
+    return replay["outcome"] in {"waiting", "processing", "unknown"} and waited_s < wait
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +211,7 @@ class _RemoteTransport:
         confirmation = {"confirmation": options.confirmation} if options.confirmation else {}
         replay = self._post_replay(options, fields | confirmation)
         url = f"{self.client.url}/replays/{replay['id']}"
-        return StartedReplay(replay["id"], url, collected_note=replay.get("collected_note", ""))
+        return StartedReplay(replay["id"], url, collected_note=replay["collected_note"])
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         last_note, noted_at = "", clock.monotonic()
