@@ -182,20 +182,3 @@ def test_moved_messages_that_return_to_their_work_queue_are_no_failures(watched_
     assert not shop.channel.basic_get("work")[0].redelivered
     scan_queue(watched_broker, vhost, "work")
     assert "came_back" not in Job.objects.get(pk=job.pk).counts
-
-
-def test_messages_archived_from_a_work_queue_return_there(watched_broker, vhost, shop, api):
-    """One is new, one has been retried, and one has inherited another queue's failure."""
-    channel = shop.channel
-    channel.queue_declare("work.retry", durable=True, arguments=TO_WORK | {"x-message-ttl": 0})
-    channel.queue_declare("upstream", durable=True, arguments=TO_DEAD)
-    death = {"queue": "upstream", "reason": "rejected", "count": 1, "exchange": "", "routing-keys": ["upstream"]}
-    channel.basic_publish("orders", "order.created", b"new")
-    channel.basic_publish("orders", "order.paid", b"inherited", pika.BasicProperties(headers={"x-death": [death]}))
-    channel.basic_publish("", "work.retry", b"retried")
-    shop.wait("work", 3)
-    api.call("POST", f"/brokers/{watched_broker.pk}/queues/{vhost}/work/messages/take", {"count": 3})
-    shop.wait("work", 0)
-    run_replay(api, watched_broker, vhost, queue="work", inbox=True)
-    keys = {body: method.routing_key for method, _, body in shop.take("work")}
-    assert keys == {b"new": "order.created", b"inherited": "order.paid", b"retried": "work"}

@@ -102,20 +102,25 @@ class SourceFinder:
 
     def _check_claims(self, claims: Claims) -> Source:
         source = self._find_failure(claims)
-        if not self._was_archived_from_work_queue(claims, source):
-            return source
-        origin = source.origin if source.origin and not source.origin.died else None
-        return Source(origin, self._queue, self._find_arrival_address(claims))
-
-    def _was_archived_from_work_queue(self, claims: Claims, source: Source) -> bool:
         detail = self._archived_from
         if detail is None or self.is_dead_letter_queue:
-            return False
+            return source
+        has_application = bool(detail.last_clients)
+        if self.paths.is_delay_queue(self._queue) and not has_application:
+            return source
         if not source.has_failed:
-            return True
-        # A work queue's messages can have inherited a failure. Those that Warren parked here have their own.
-        is_processed = bool(detail.last_clients or self.paths.get_dead_letter_address(self._queue, b""))
-        return is_processed and claims.sent_to != self._queue
+            return self._build_work_queue_source(claims, source)
+        if claims.sent_to == self._queue:
+            return source  # Warren parked the failure here
+        # A work queue's message can have inherited its failure, but a library can also save its failures in any queue.
+        if has_application and (claims.record is None or source.queue == self._queue):
+            return self._build_work_queue_source(claims, source)
+        may_be_work_queue = claims.record is None and self.paths.get_dead_letter_address(self._queue, b"") is not None
+        return replace(source, has_conflict=True) if has_application or may_be_work_queue else source
+
+    def _build_work_queue_source(self, claims: Claims, claimed: Source) -> Source:
+        origin = claimed.origin if claimed.origin and not claimed.origin.died else None
+        return Source(origin, self._queue, self._find_arrival_address(claims))
 
     def _find_failure(self, claims: Claims) -> Source:
         death = self._choose_death(claims)
