@@ -260,6 +260,10 @@ class Consumer(ApiStruct, frozen=True, kw_only=True):
     arguments: MaybeDict = None
 
     @property
+    def is_warrens(self) -> bool:
+        return self.consumer_tag.startswith("warren-")
+
+    @property
     def uses_amqp10(self) -> bool:
         """Such a consumer has no channel, and its tag is its link's handle (RabbitMQ 4)."""
         return self.consumer_tag.isdigit() and not self.channel.name

@@ -27,7 +27,7 @@ def archive(api, broker, shop, queue, count):
 
 def let_a_poll_see_a_consumer(broker, shop, queue):
     def is_seen():
-        poll_now(broker)
+        poll_now(broker.pk)
         return any(detail.last_clients for detail in load_queue_details(broker.pk, shop.vhost, [queue]))
 
     with shop.broker.connect(shop.vhost) as connection:

@@ -6,9 +6,14 @@ from html import unescape
 import pytest
 from django.core.management import call_command
 
+from brokers.access.usage.models import Observation
+from brokers.access.usage.operations import UsageOperation
 from brokers.jobs.models import Job
 from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.routing.consumers import fetch_consumers
 from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.registry.connections import get_amqp_address
 from dashboard.accounts.models import AuditEntry
 from dashboard.cluster.queries.own_objects import fetch_own_objects
 from tests.messages.auto_scans.site import poll_now
@@ -37,6 +42,14 @@ def wait_until_handled(results):
 
 def get_first_note(job):
     return next(ledger.iter_logged_messages(job.pk)).entry.note
+
+
+def poll_until_a_consumer_is_observed(broker, vhost):
+    def is_observed():
+        poll_now(broker.pk)
+        return Observation.objects.filter(vhost=vhost, operation=UsageOperation.CONSUME, name="work").exists()
+
+    wait_until(is_observed, 30, "a poll sees the consumer")
 
 
 def add_twin(shop):
@@ -169,6 +182,28 @@ def test_unknown_permissions_keep_the_originals_until_an_answer(any_broker, vhos
     assert "Does the consumer" not in page.text
     copies = summarize_undo_copies(job.pk)
     assert (copies.count, copies.unanswered) == (len(BODIES), 0)
+
+
+def test_stopped_consumer_is_checked_by_the_user_that_polls_saw(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with create_user(shop.broker, vhost, write="^orders$") as user:
+        with user.connect(vhost) as connection:
+            connection.channel().basic_consume("work", lambda *_: None)
+            poll_until_a_consumer_is_observed(watched_broker, vhost)
+        wait_until(lambda: not fetch_consumers(watched_broker, vhost, "work"), 30, "the statistics show no consumer")
+        assert "may not write to warren.replay.work" in get_first_note(run_replay(api, watched_broker, vhost))
+    assert shop.count("work") == 0
+
+
+def test_warrens_own_read_says_nothing_about_the_consumer(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    with connect(get_amqp_address(watched_broker, vhost), "Warren: peek") as connection:
+        connection.channel().consume(b"work", tag=b"warren-00000001")
+        poll_until_a_consumer_is_observed(watched_broker, vhost)
+        job = run_replay(api, watched_broker, vhost)
+    assert summarize_undo_copies(job.pk).unanswered == len(BODIES)
 
 
 def test_put_back_is_held_like_a_replay(watched_broker, vhost, shop, api):

@@ -59,8 +59,8 @@ def find_readers(session: Session, row: CollectedQueue, info: QueueInfo, *, is_i
     if row.database_id not in {"", read_database_id()}:
         reasons.append("Warren’s database was copied or moved, and the original may still be following the queue.")
     settled_ms = row.accepted_ms + _SETTLES_MS
-    tags = [consumer.consumer_tag for consumer in info.record.consumer_details or ()]
-    if row.pk and now_ms > settled_ms and any(not tag.startswith("warren-") for tag in tags):
+    consumers = info.record.consumer_details or ()
+    if row.pk and now_ms > settled_ms and not all(consumer.is_warrens for consumer in consumers):
         reasons.append(CONSUMER)
     counters, has_removed = compare_counters(row, info.record.stats)
     if row.accepted_ms and row.checked_ms < settled_ms:

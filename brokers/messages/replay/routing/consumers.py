@@ -80,8 +80,11 @@ class TargetConsumers:
 
     def _has_application(self, queue: str) -> bool:
         """Return whether the queue has consumers, or Warren has seen some."""
-        details = load_queue_details(self._broker.pk, self._vhost, [queue])
-        return any(detail.last_clients for detail in details) or bool(self._list_users(queue))
+        return self._has_had_clients(queue) or bool(self._list_users(queue))
+
+    def _has_had_clients(self, queue: str) -> bool:
+        """Unlike the usage observations, this leaves out Warren's own reads."""
+        return any(detail.last_clients for detail in load_queue_details(self._broker.pk, self._vhost, [queue]))
 
     def _load_answer(self, queue: str) -> str:
         return load_choice(self._broker.pk, self._vhost, queue, RETRIES)
@@ -91,6 +94,10 @@ class TargetConsumers:
 
         The name is empty for an AMQP 1.0 or MQTT consumer.
         """
+        consumers = fetch_consumers(self._broker, self._vhost, queue)
+        current = {consumer.channel.user or "" for consumer in consumers if not consumer.is_warrens}
+        if current or not self._has_had_clients(queue):
+            return current
         seen = Observation.objects.filter(
             broker=self._broker,
             vhost=self._vhost,
@@ -98,8 +105,7 @@ class TargetConsumers:
             name=queue,
             last_ms__gt=clock.now_ms() - _RECENT_MS,
         )
-        current = {consumer.channel.user or "" for consumer in fetch_consumers(self._broker, self._vhost, queue)}
-        return current or set(seen.values_list("user", flat=True))
+        return set(seen.values_list("user", flat=True))
 
     def _may_publish(self, access: AccessIndex, user: str, address: Address) -> bool | None:
         exchange, key = (part.decode(errors="replace") for part in address)
