@@ -102,7 +102,7 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
             backoff.reset()
         except ReplayPausedError as error:
             if one_pass.spec.is_synchronous:
-                raise
+                raise JobFailedError(error.detail) from error
             _record_lack_of_space(running, lacks_space=True)
             running.pause(error.detail)
         except ForbiddenError as error:

@@ -14,7 +14,7 @@ from brokers.messages.replay.spec import MessageSelection, ScanSelectionReferenc
 from brokers.messages.undo.availability import DELETE_WITHOUT_UNDO, UndoOffer, check_undo
 from brokers.messages.undo.eviction import UndoSpace
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
@@ -106,14 +106,16 @@ def delete_archived_messages(
         if selection.is_copies:
             deletion = Deletion(safety_copies.delete_safety_copies(confirmed))
         elif ids and keep_undo and undo.keeps_copies:
-            deletion = _delete_with_undo(actor, broker, selection, ids)
+            deletion = _delete_with_undo(actor, broker, selection, ids, done)
         else:
             deletion = Deletion(archiving.discard_messages(confirmed, actor.who))
         done.detail = selection.describe_deletion(deletion.count)
     return deletion
 
 
-def _delete_with_undo(actor: Actor, broker: Broker, selection: ArchiveSelection, ids: tuple[int, ...]) -> Deletion:
+def _delete_with_undo(
+    actor: Actor, broker: Broker, selection: ArchiveSelection, ids: tuple[int, ...], done: AuditedAction
+) -> Deletion:
     spec = Spec(
         selection.vhost,
         selection.queue,
@@ -124,7 +126,7 @@ def _delete_with_undo(actor: Actor, broker: Broker, selection: ArchiveSelection,
         has_archive_ids=True,
         keeps_undo=True,
     )
-    job = run_job_for_request(actor, broker, spec, ids)
+    job = run_job_for_request(actor, broker, spec, ids, done)
     return Deletion(job.counts["deleted"], job.pk)
 
 

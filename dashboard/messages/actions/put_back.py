@@ -39,20 +39,28 @@ def start_put_back(
         ids = _select_messages(broker, vhost, queue, messages)
         if not ids:
             raise ActionRefusedError("These messages are no longer in the archive.")
-        spec = _build_archive_spec(vhost, queue, len(ids))
+        spec = _build_archive_spec(vhost, queue, len(ids), DEFAULT_BACKLOG)
         with transaction.atomic():
             job = start_replay(broker, spec, actor.who, attachment=Attachment(archive_ids=ids))
             done.hand_over_to_background_job(job)
     return job
 
 
-def put_back_and_wait(actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage]) -> int:
+def put_back_and_wait(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    messages: QuerySet[ArchivedMessage],
+    max_backlog: int | None = DEFAULT_BACKLOG,
+) -> int:
     """Return archived messages to their queue, and return how many. Raises ActionRefusedError if any stay."""
     with _audit_put_back(actor, broker, vhost, queue) as done:
         ids = _select_messages(broker, vhost, queue, messages)
         count = 0
         if ids:
-            job = run_job_for_request(actor, broker, _build_archive_spec(vhost, queue, len(ids)), ids)
+            spec = _build_archive_spec(vhost, queue, len(ids), max_backlog)
+            job = run_job_for_request(actor, broker, spec, ids, done)
             count = job.counts["put_back"]
             if count < len(ids):
                 stayed = f"{len(ids) - count:,} of {format_message_count(len(ids))} stayed in the archive."
@@ -61,7 +69,9 @@ def put_back_and_wait(actor: Actor, broker: Broker, vhost: str, queue: str, mess
     return count
 
 
-def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = SKIPS_RETURNED) -> Job:
+def start_undo_put_back(
+    actor: Actor, job: Job, *, skips_returned: bool = SKIPS_RETURNED, max_backlog: int | None = DEFAULT_BACKLOG
+) -> Job:
     """Start returning a job's undo copies to where they came from. Raises ActionRefusedError and BusyError."""
     original = parse_replay_spec(job.params)
     with _audit_put_back(actor, job.broker, original.vhost, original.queue) as done:
@@ -83,7 +93,7 @@ def start_undo_put_back(actor: Actor, job: Job, *, skips_returned: bool = SKIPS_
             from_archive=True,
             undo_of=job.pk,
             skips_returned=skips_returned,
-            max_backlog=DEFAULT_BACKLOG if target.requires_publishing else None,
+            max_backlog=max_backlog if target.requires_publishing else None,
         )
         with transaction.atomic():
             started = start_replay(broker, spec, actor.who)
@@ -123,7 +133,7 @@ def _select_messages(
     return tuple(rows.values_list("pk", flat=True))
 
 
-def _build_archive_spec(vhost: str, queue: str, count: int) -> Spec:
+def _build_archive_spec(vhost: str, queue: str, count: int, max_backlog: int | None) -> Spec:
     return Spec(
         vhost,
         queue,
@@ -131,7 +141,7 @@ def _build_archive_spec(vhost: str, queue: str, count: int) -> Spec:
         first=count,
         from_archive=True,
         has_archive_ids=True,
-        max_backlog=DEFAULT_BACKLOG,
+        max_backlog=max_backlog,
     )
 
 

@@ -12,13 +12,16 @@ from brokers.jobs.worker import run_job_now
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.replay_job import start_replay
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.messages.queries.replays.visible_replays import load_replays
 
 
-def run_job_for_request(actor: Actor, broker: Broker, spec: Spec, archive_ids: tuple[int, ...]) -> Job:
+def run_job_for_request(
+    actor: Actor, broker: Broker, spec: Spec, archive_ids: tuple[int, ...], done: AuditedAction
+) -> Job:
     """Return the finished job. This needs no worker. Raises ActionRefusedError if the job stops early."""
     spec = msgspec.structs.replace(spec, is_synchronous=True)
     job = start_replay(broker, spec, actor.who, attachment=Attachment(archive_ids=archive_ids))
@@ -28,6 +31,7 @@ def run_job_for_request(actor: Actor, broker: Broker, spec: Spec, archive_ids: t
         if not is_disk_full(error):
             raise
         raise ActionRefusedError(f"Warren's disk is full. Job {job.pk} continues once you free up space.") from error
+    done.add_details(**load_state(job.progress).declared_objects)
     if job.state != JobState.DONE:
         [replay] = load_replays(actor.rights, [job.pk])
         raise ActionRefusedError(f"{replay.status_message} Job {job.pk}: {describe_replay_result(job.counts)}".strip())

@@ -22,6 +22,7 @@ from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.core.api.quantities import Count
 from dashboard.core.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.messages.actions.reveal import MAX_REASON
+from dashboard.messages.api.new_replay_schemas import Paced
 
 MAX_PEEK_COUNT = 1000
 MAX_ARCHIVE_COUNT = 10_000
@@ -239,6 +240,10 @@ class Chosen(StrictSchema):
     ids: list[SentId] | None = Field(
         description="Null selects all messages archived from this queue.", max_length=10_000
     )
+
+
+class ChosenToPutBack(Chosen, Paced):
+    """Archived messages to put back."""
 
 
 class Discard(Chosen, Confirmable):

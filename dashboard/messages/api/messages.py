@@ -248,10 +248,11 @@ def get_archived_message(
 @router.post(
     f"{_ARCHIVE}/put-back", operation_id="put_back", response=shapes.PutBack, summary="Requeue archived messages"
 )
-def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
+def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes.ChosenToPutBack) -> shapes.PutBack:
     """Publish archived messages to the end of their source queue. Requires the permission to replay."""
     broker, selection = _parse_archive_selection(request, broker_id, body)
-    back = put_back_and_wait(get_api_actor(request), broker, body.vhost, body.queue, selection.find_messages(broker))
+    messages = selection.find_messages(broker)
+    back = put_back_and_wait(get_api_actor(request), broker, body.vhost, body.queue, messages, body.max_backlog)
     return shapes.PutBack(put_back=back)
 
 

@@ -64,7 +64,17 @@ class Filters(StrictSchema):
     )
 
 
-class NewReplay(Confirmable):
+class Paced(StrictSchema):
+    """How a job keeps pace with its target."""
+
+    max_backlog: Positive | None = Field(
+        DEFAULTS.max_backlog,
+        description="Wait for the consumers while this many replayed messages are waiting in a target queue, and send "
+        "only what its TTL and length limits let it hold. Null disables both.",
+    )
+
+
+class NewReplay(Confirmable, Paced):
     """A replay to start.
 
     By default, each message returns only to the queue in which it failed, with its original routing key.
@@ -126,11 +136,6 @@ class NewReplay(Confirmable):
         DEFAULTS.pause_on_failures,
         strict=True,
         description=f"Pause if {FAILURE_PERCENT}% of the recent messages fail again.",
-    )
-    max_backlog: Positive | None = Field(
-        DEFAULTS.max_backlog,
-        description="Wait for the consumers while this many replayed messages are waiting in a target queue, and send "
-        "only what its TTL and length limits let it hold. Null disables both.",
     )
     filters: Filters | None = Field(None, description="Replay only matching messages. Null replays all messages.")
     scan_id: SentId | None = Field(

@@ -18,6 +18,7 @@ from dashboard.core.api.schemas import Moment, format_timestamp
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import erase, put_back, replay_controls
 from dashboard.messages.api.message_schemas import Deleted, Previewed
+from dashboard.messages.api.new_replay_schemas import Paced
 from dashboard.messages.api.replay_schemas import ReplayItem, serialize_replay
 from dashboard.messages.api.replays import get_replay_or_404
 
@@ -70,15 +71,18 @@ def get_replay_undo(request: HttpRequest, replay_id: int) -> UndoStatus:
     summary="Put back undo copies",
 )
 def put_back_undo_copies(
-    request: HttpRequest, response: HttpResponse, replay_id: int, query: Query[PutBackQuery]
+    request: HttpRequest, response: HttpResponse, replay_id: int, query: Query[PutBackQuery], body: Paced | None = None
 ) -> Status[ReplayItem]:
     """Start a job that returns a finished job's messages to their queue or the archive.
 
     Requires the permission to replay. Each copy is used once, so a repeated call gets a 409.
     """
     original = get_replay_or_404(request, replay_id).job
+    max_backlog = (body or Paced()).max_backlog
     try:
-        job = put_back.start_undo_put_back(get_api_actor(request), original, skips_returned=query.skip_returned)
+        job = put_back.start_undo_put_back(
+            get_api_actor(request), original, skips_returned=query.skip_returned, max_backlog=max_backlog
+        )
     except JobError as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"

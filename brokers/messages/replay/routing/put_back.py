@@ -105,11 +105,14 @@ class PutBackPreparer:
 
 
 class QueueSpace:
-    """A `SpaceLimit` that keeps a queue from dropping its oldest messages. The lock keeps readers from hiding any."""
+    """A `SpaceLimit` that keeps a queue from dropping its oldest messages. The lock keeps readers from hiding any.
 
-    def __init__(self, hold: QueueLock, spec: Spec) -> None:
+    If the job `is_paced`, this only renews the lock.
+    """
+
+    def __init__(self, hold: QueueLock, spec: Spec, *, is_paced: bool) -> None:
         self._hold = hold
-        self._capacity = fetch_queue_capacity(hold.broker, spec.vhost, spec.queue)
+        self._capacity = None if is_paced else fetch_queue_capacity(hold.broker, spec.vhost, spec.queue)
 
     def require_space(self, messages: Iterable[Delivery]) -> None:
         """Raise ReplayError if the messages don't fit. They are read only if the queue has a limit."""

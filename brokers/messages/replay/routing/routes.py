@@ -7,6 +7,7 @@ rejected copy, and a queue may have stored the message before it failed.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -43,6 +44,10 @@ class TargetQueue:
     ttl_ms: int | None = None
     # RabbitMQ deletes the queue once it has been unused for this long.
     unused_ms: int | None = None
+
+    @property
+    def lifetime_ms(self) -> float:
+        return math.inf if self.ttl_ms is None else self.ttl_ms
 
     def describe_capacity(self) -> str:
         return ", ".join(f"{name} {most:,}" for name, most in self.capacity.items())

@@ -126,7 +126,8 @@ class TargetAvailabilityGuard:
     def _list_limited_queues(self, route: Route, message: ReplayMessage) -> Sequence[TargetQueue]:
         if self._pacer is None:
             return route.queues_needing_capacity_check
-        return [queue for queue in route.queues if self._pacer.can_lose_messages(queue, message.outgoing.destination)]
+        queues = self._pacer.apply_expiration(route.queues, message.outgoing.properties)
+        return [queue for queue in queues if self._pacer.can_lose_messages(queue, message.outgoing.destination)]
 
     def _measure_size(self, message: ReplayMessage) -> int:
         """Some queues count a message's properties too. The pacer must never exceed a limit, so it assumes that."""
@@ -161,7 +162,7 @@ class TargetAvailabilityGuard:
         size = self._measure_size(message)
         for queue in queues:
             room = self._rooms.get(queue.name)
-            if room and room.count_messages_that_fit(1, size) and clock.monotonic() < room.valid_until:
+            if room and room.is_valid_for(queue) and room.count_messages_that_fit(1, size):
                 continue
             if not idle:
                 return False

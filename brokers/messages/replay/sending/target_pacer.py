@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -22,6 +23,7 @@ from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.protection import MAX_STALL_S, TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.messages.replay.watch.state import QueueSample
+from brokers.rabbitmq.amqp.properties import get_text_property
 
 HOW_TO_OVERRIDE: Final = (
     "To send anyway, disable the protection, or replay with `--no-max-backlog` (`max_backlog` null in the API)."
@@ -103,6 +105,13 @@ class TargetPacer:
         self._names_queues = names_queues
         self._targets: dict[str, _Target] = {}
 
+    def apply_expiration(self, queues: Sequence[TargetQueue], properties: bytes) -> Sequence[TargetQueue]:
+        """Return the queues with a stored message's own TTL. A message in RabbitMQ would expire sooner where it is."""
+        expiration = get_text_property(properties, "expiration") if self._spec.from_archive else None
+        if not expiration or not expiration.isdigit():
+            return queues
+        return [replace(queue, ttl_ms=int(min(queue.lifetime_ms, int(expiration)))) for queue in queues]
+
     def can_lose_messages(self, queue: TargetQueue, destination: Destination) -> bool:
         """Return whether a queue must be measured before it gets this message."""
         has_expiry = queue.ttl_ms is not None or queue.unused_ms is not None
@@ -127,7 +136,7 @@ class TargetPacer:
         else:
             space = self._measure_idle_queue(queue, destination, target, sample, size)
         name = f"Queue {queue.name}" if self._names_queues else "The target queue"
-        return replace(space, reason=f"{name} {space.reason}", valid_until=now + _VALID_S)
+        return replace(space, reason=f"{name} {space.reason}", valid_until=now + _VALID_S, min_ttl_ms=queue.lifetime_ms)
 
     def _measure_idle_queue(
         self, queue: TargetQueue, destination: Destination, target: _Target, sample: QueueSample, size: int

@@ -6,6 +6,7 @@ import math
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from brokers.core import clock
 from brokers.messages.queues.facts import fetch_stopped_queues, get_api_as_management_user
 from brokers.messages.replay.routing.routes import TargetQueue, describe_full_queue
 from brokers.rabbitmq.amqp.connection import Connection
@@ -31,6 +32,11 @@ class FreeSpace:
     wait_s: float = 0
     reason: str = ""
     valid_until: float = math.inf
+    # The measurement doesn't hold for a message that expires sooner.
+    min_ttl_ms: float = 0
+
+    def is_valid_for(self, queue: TargetQueue) -> bool:
+        return clock.monotonic() < self.valid_until and queue.lifetime_ms >= self.min_ttl_ms
 
     def count_messages_that_fit(self, count: int, size: float) -> int:
         """Return how many of `count` messages fit, each of `size` bytes."""

@@ -46,7 +46,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
             if not spec.target.is_put_back:
                 return self._send_messages(source, total)
             with lock_queue(self.source, spec.vhost, spec.queue, job_id=self.running.job.pk) as hold:
-                space = QueueSpace(hold, spec)
+                space = QueueSpace(hold, spec, is_paced=self._is_paced)
                 remaining = total - ledger.count_outcomes(self.running.job.pk).total()
                 messages = (message.raw for batch in source.iter_batches() for message in batch)
                 space.require_space(islice(messages, max(0, remaining)))

@@ -168,13 +168,19 @@ class ReplayAttempt:
                 state.was_target_unavailable |= gate.has_held_back
         return mover
 
-    def _build_pacer(self) -> TargetPacer | None:
-        spec = self.spec
+    @property
+    def _is_paced(self) -> bool:
         # A dead-letter queue had the same TTL and no consumers before the messages left it.
-        if spec.max_backlog is None or (spec.target.is_put_back and self._sources.is_dead_letter_queue):
+        returns_dead_letters = self.spec.target.is_put_back and self._sources.is_dead_letter_queue
+        return self.spec.max_backlog is not None and not returns_dead_letters
+
+    def _build_pacer(self) -> TargetPacer | None:
+        if not self._is_paced:
             return None
         # Users who can't see another vhost may read the job's status.
-        return TargetPacer(spec, self.monitor.meter, self._sources.target_paths, names_queues=self.monitor.is_local)
+        return TargetPacer(
+            self.spec, self.monitor.meter, self._sources.target_paths, names_queues=self.monitor.is_local
+        )
 
     def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
         if self.spec.target.is_put_back:
