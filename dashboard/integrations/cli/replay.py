@@ -95,7 +95,8 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
         print_to_stderr(line)
-    return int(bool(lines) or (options.wait is not None and outcome not in {"succeeded", "empty"}))
+    is_partial = bool(note) and options.from_archive is None
+    return int(bool(lines) or is_partial or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
 def _print_dry_run(report: Json, *, compact: bool) -> int:

@@ -30,7 +30,7 @@ from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import DEFAULTS, HeaderChoice, ReplayRequest
-from dashboard.messages.queries.collected import replays_from_archive
+from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (
@@ -113,6 +113,7 @@ def replay_messages(
                 trial.lost_if_rejected,
                 *trial.full,
                 *trial.warnings,
+                describe_omitted_by_replay(row.pk, vhost, queue, from_archive=request.from_archive),
             ]
             lines += [
                 f"- {part.count} would go to {', '.join(part.queues) or 'no queue (they stay in the source)'}"

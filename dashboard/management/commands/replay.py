@@ -28,7 +28,7 @@ from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
-from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected, replays_from_archive
+from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
@@ -107,7 +107,7 @@ class Command(LocalFlowCommand):
 
 
 def _describe_collected(broker: Broker, request: ReplayRequest) -> str:
-    return "" if request.from_archive else describe_collected(broker.pk, request.vhost, request.queue, REPLAY_ADVICE)
+    return describe_omitted_by_replay(broker.pk, request.vhost, request.queue, from_archive=request.from_archive)
 
 
 def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequest]:

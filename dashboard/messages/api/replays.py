@@ -57,7 +57,7 @@ from dashboard.messages.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected, replays_from_archive
+from dashboard.messages.queries.collected import describe_omitted_by_replay, replays_from_archive
 from dashboard.messages.queries.replays import ledger, visible_replays
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 
@@ -111,7 +111,7 @@ def start_replay(
         raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
     rate_warning = find_decimal_warning(json.loads(request.body).get("rate"), "/s")
     warnings = [f"rate: {rate_warning}"] if rate_warning else []
-    collected_note = "" if spec.from_archive else describe_collected(broker.pk, spec.vhost, spec.queue, REPLAY_ADVICE)
+    collected_note = describe_omitted_by_replay(broker.pk, spec.vhost, spec.queue, from_archive=spec.from_archive)
     try:
         access = authorize_replay(actor, broker, spec, "dry_run" if body.dry_run else "start")
         if body.dry_run:

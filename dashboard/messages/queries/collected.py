@@ -13,7 +13,11 @@ from brokers.messages.scans.store import get_usable_scans
 from dashboard.messages.queries.selected import read_param
 
 PEEK_ADVICE = "Read them with `warren search`, or with the queue's /scan/messages?archived=true in the API."
-REPLAY_ADVICE = 'Replay them with --from-archive, or with `"inbox": true` in the API.'
+_NOT_COLLECTED = (
+    "Warren has stopped following this queue, so newer messages stay in RabbitMQ and are not included. "
+    'Replay them with --no-from-archive, or with `"inbox": false` in the API.'
+)
+_REPLAY_ADVICE = 'Replay them with --from-archive, or with `"inbox": true` in the API.'
 
 
 def count_collected(broker_id: int, vhost: str, queue: str) -> int | None:
@@ -32,6 +36,14 @@ def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> s
     if not count:
         return ""
     return f"Warren follows this queue. Not included: {format_message_count(count)} in Warren's archive. {advice}"
+
+
+def describe_omitted_by_replay(broker_id: int, vhost: str, queue: str, *, from_archive: bool) -> str:
+    """Return a note if a collected queue has messages both in RabbitMQ and in the archive."""
+    if not from_archive:
+        return describe_collected(broker_id, vhost, queue, _REPLAY_ADVICE)
+    stopped = get_collected_queues().filter(broker=broker_id, vhost=vhost, queue=queue).exclude(reason="")
+    return _NOT_COLLECTED if stopped.exists() else ""
 
 
 def get_current_scans() -> QuerySet[Scan]:
