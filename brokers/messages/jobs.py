@@ -59,6 +59,7 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
     from brokers.messages.replay import attachment  # noqa: PLC0415 - see above
     from brokers.messages.replay.recovery import doubt_decisions, doubt_log, ledger  # noqa: PLC0415
     from brokers.messages.replay.sources.archive_source import return_unconfirmed_messages_to_archive  # noqa: PLC0415
+    from brokers.messages.undo.answers import release_copies_if_answered  # noqa: PLC0415
 
     if in_flight := ledger.mark_pending_messages_as_possibly_sent(job.pk):
         return_unconfirmed_messages_to_archive(job.pk)
@@ -77,6 +78,8 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
         Job.objects.filter(pk=job.pk).update(counts=job.counts)
     doubt_decisions.copy_outcomes_to_original_replay(job)
     attachment.delete_unneeded_attachment(job)
+    # Someone may have answered during the job.
+    release_copies_if_answered(job)
 
 
 def _record_archived_failures(broker_id: int, vhost: str, queue: str, **stored: Any) -> None:

@@ -29,7 +29,6 @@ from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import edit_state, load_state, report_stall
 from brokers.messages.replay.watch.dead_lettered_again import describe_replay_result, describe_test_batch
 from brokers.messages.replay.watch.state import load_watch
-from brokers.messages.undo.answers import release_answered_copies
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
 from brokers.registry.connections import get_amqp_address
@@ -57,9 +56,6 @@ def run_replay(running: RunningJob) -> None:
         kind = ArchiveReplayAttempt if spec.from_archive else QueueReplayAttempt
         attempt = kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate))
         _replay_with_retries(running, attempt)
-    if load_state(running.progress).unanswered_queues:
-        # Someone may have answered during the job.
-        release_answered_copies()
 
 
 class _Backoff:

@@ -18,11 +18,15 @@ def list_open_questions(job: Job) -> list[str]:
 
 
 def release_answered_copies() -> None:
-    """After a "yes", the copies stay, because the messages may have been lost."""
     for job in Job.objects.filter(pk__in=list_jobs_with_unanswered_copies()):
-        queues = load_state(job.progress).unanswered_queues
-        if queues and not _exclude_answered(job, queues):
-            release_unanswered_copies(job.pk)
+        release_copies_if_answered(job)
+
+
+def release_copies_if_answered(job: Job) -> None:
+    """After a "yes", the copies stay, because the messages may have been lost."""
+    queues = load_state(job.progress).unanswered_queues
+    if queues and not _exclude_answered(job, queues):
+        release_unanswered_copies(job.pk)
 
 
 def _exclude_answered(job: Job, queues: Iterable[str]) -> list[str]:
