@@ -12,6 +12,7 @@ from brokers.core import clock
 from brokers.core.units.counts import parse_whole_count
 from brokers.core.units.numbers import NotANumberError
 from brokers.core.units.times import parse_time
+from brokers.messages.reading.delivery_buffer import DeliveryBuffer
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, find_field
@@ -79,21 +80,23 @@ def _consume_stream(
     channel: Channel, stream: bytes, start: Start, window: int
 ) -> Generator[tuple[int | None, Delivery], None, None]:
     """Yield (offset, message) pairs until the stream stops delivering."""
+    unread = DeliveryBuffer()
+    channel.on_delivery = unread.append
     channel.set_prefetch(window)
     consumer = channel.consume(stream, ((_OFFSET, _encode_offset(start)),))
     heard_at, silence_s = clock.monotonic(), _FIRST_S
     try:
         while clock.monotonic() - heard_at < silence_s and not channel.cancelled:
-            if not channel.deliveries:
+            if not unread:
                 if channel.error is not None:
                     raise channel.error
                 channel.connection.process_events(0.05)
                 continue
+            for message in unread.pop_batch():
+                channel.ack(message.tag)  # only grants credit for the next message
+                offset = find_field(decode_headers(message.properties), _OFFSET)
+                yield offset.value if offset is not None and isinstance(offset.value, int) else None, message
             heard_at, silence_s = clock.monotonic(), _NEXT_S
-            message = channel.deliveries.popleft()
-            channel.ack(message.tag)  # only grants credit for the next message
-            offset = find_field(decode_headers(message.properties), _OFFSET)
-            yield offset.value if offset is not None and isinstance(offset.value, int) else None, message
     finally:
         if channel.error is None and channel.connection.error is None and not channel.cancelled:
             channel.cancel_consumer(consumer)

@@ -15,6 +15,7 @@ from collections import deque
 from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from django.conf import settings
 
 from brokers.messages.batching import BATCH_BYTES
 from brokers.messages.cipher import seal, unseal
@@ -39,7 +40,8 @@ class _OverflowFile:
     """A temporary file that is deleted once nothing refers to it."""
 
     def __init__(self) -> None:
-        self._file = tempfile.TemporaryFile(buffering=0, prefix="warren-deliveries-")  # noqa: SIM115 - see below
+        # In a container, the temporary folder is often in memory.
+        self._file = tempfile.TemporaryFile(buffering=0, dir=settings.WARREN_DATA_DIR)  # noqa: SIM115 - see below
         weakref.finalize(self, self._file.close)
         self._cipher = AESGCM(AESGCM.generate_key(256))
         self._end = 0
