@@ -37,7 +37,7 @@ def archive_messages(
     can't be read. May also raise QueueBusyError or BrokerError.
     """
     with queue_lock.lock_queue(broker, vhost, queue) as hold:
-        info, plan = decide_read(broker, vhost, queue, max_count)
+        info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=True)
         if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
             raise PeekRefusedError(plan, info.facts, queue)
         info, plan = apply_temporary_policy(hold, info, plan)

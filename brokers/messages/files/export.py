@@ -52,7 +52,7 @@ def export_messages(
     offset: Start = None,
     archive_if_needed: bool = False,
     archive: bool = False,
-    allow_policy: bool | None = True,
+    allow_policy: bool | None = None,
 ) -> ExportReport:
     """Copy up to `max_count` messages from a queue into the temporary file `spool`.
 

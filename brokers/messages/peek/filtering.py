@@ -112,7 +112,7 @@ def peek_and_group_messages(
     *,
     which: PeekFilter | None = None,
     by_whom: str = "",
-    allow_policy: bool | None = True,
+    allow_policy: bool | None = None,
 ) -> Scan:
     """Peek at a queue, group the matching messages by how they failed, and return one page of them.
 

@@ -60,7 +60,7 @@ def peek_queue(
     offset: Start = None,
     *,
     by_whom: str = "",
-    allow_policy: bool | None = True,
+    allow_policy: bool | None = None,
     each: Callable[[PeekedMessage], None] | None = None,
     job_id: int | None = None,
     is_canceled: Callable[[], bool] | None = None,
@@ -292,7 +292,7 @@ class _PeekRun:
         if not self.has_tried_safety_queue:
             self.has_tried_safety_queue = True
             info = replace(self.info, facts=replace(self.info.facts, highest_count=times))
-            _, plan = apply_temporary_policy(self.hold, *decide_from_info(self.broker, info))
+            _, plan = apply_temporary_policy(self.hold, *decide_from_info(self.broker, info, allow_policy=True))
             if plan.guard is CrashProtection.SAFETY_QUEUE:
                 self.report.plan, self.guard, self.head_count = plan, plan.guard, self.head_count or 0
                 reader.set_prefetch(compute_prefetch(plan, self.info))

@@ -88,7 +88,7 @@ def is_raised_limit_allowed(version: str, *, allow_policy: bool | None) -> bool:
 
 
 def plan_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = True
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = None
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return the decision for a preview, which also predicts a change of order. Raises BrokerError."""
     info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
@@ -145,7 +145,7 @@ def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: Pee
 
 
 def decide_read(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = True
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool | None = None
 ) -> ReadDecision:
     """Fetch a queue's details and decide how to read it, without reading a message. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
@@ -163,7 +163,7 @@ def decide_read(
     return decision
 
 
-def decide_from_info(broker: Broker, info: facts.QueueInfo, *, allow_policy: bool | None = True) -> ReadDecision:
+def decide_from_info(broker: Broker, info: facts.QueueInfo, *, allow_policy: bool | None = None) -> ReadDecision:
     """Decide from details that the caller has fetched or updated. Raises BrokerError.
 
     If `allow_policy` is false, messages are read one at a time. Those that can't be requeued at all still get a safety

@@ -54,7 +54,7 @@ class ScanReach:
 
 def plan_scan(broker: Broker, vhost: str, queue: str, max_count: int) -> tuple[ReadDecision, ScanReach]:
     """Return the read decision with live counts, limited to the messages that will fit. Raises BrokerError."""
-    info, plan = decide_read(broker, vhost, queue, max_count)
+    info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=True)
     if plan.method not in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
         info = fetch_live_counts(broker, vhost, queue, info)
         plan = build_peek_plan(info.facts)

@@ -95,7 +95,7 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     request.validate()
     with convert_broker_errors(rights, broker):
         ready = check_source_and_target(rights, broker, request)
-        info, plan = decide_read(broker, request.vhost, request.queue, 1)
+        info, plan = decide_read(broker, request.vhost, request.queue, 1, allow_policy=True)
     if refusal := describe_replay_refusal(plan, info.facts, request.queue):
         raise ActionRefusedError(refusal)
     if ready is None:

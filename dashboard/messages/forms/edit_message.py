@@ -21,6 +21,7 @@ from dashboard.messages.actions.masked_edits import (
     replace_masked_values_with_placeholders,
 )
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters
+from dashboard.messages.actions.replay_request import DEFAULTS
 from dashboard.messages.forms.publish import PublishForm, properties_to_form_values
 
 # Larger bodies would exceed the size limit of a form.
@@ -76,7 +77,9 @@ class EditMessageForm(PublishForm):
             _get_default_target(content.origin, shown_queue),
         )
         initial = (
-            properties_to_form_values(shown) | self._targets[1] | {"remove_original": True, "keep_routing_key": True}
+            properties_to_form_values(shown)
+            | self._targets[1]
+            | {"remove_original": True, "keep_routing_key": DEFAULTS.keep_routing_key}
         )
         super().__init__(
             data,

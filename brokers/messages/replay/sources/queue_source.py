@@ -271,7 +271,9 @@ class QueueSource:
         info = replace(
             self.info, facts=replace(self.info.facts, highest_count=storage.read_delivery_count(message) or 0)
         )
-        self.info, self.plan = apply_temporary_policy(self.hold, *decide_from_info(self._broker, info))
+        self.info, self.plan = apply_temporary_policy(
+            self.hold, *decide_from_info(self._broker, info, allow_policy=True)
+        )
         self.reader.set_prefetch(self.prefetch_count)
 
     def _hold_or_archive_messages(self, consumer: ConsumerChannel, messages: Sequence[Delivery], why: str) -> None:
@@ -357,7 +359,7 @@ def lock_source_queue(
         if not get_requeue_rules(info.facts.version).carries_count:
             # Before RabbitMQ 4.3, the first message has the highest delivery count.
             info = replace(info, facts=replace(info.facts, highest_count=highest_count))
-        info, plan = decide_from_info(broker, info)
+        info, plan = decide_from_info(broker, info, allow_policy=True)
         refusal = describe_replay_refusal(plan, info.facts, queue)
         if refusal:
             raise ReplayError(refusal)

@@ -14,7 +14,7 @@ _UNKNOWN = "Warren could not check whether this action uses up redeliveries of t
 def fetch_redelivery_warning(broker: Broker, vhost: str, queue: str, removed_count: int = 0) -> str:
     """Return the warning for an action that removes `removed_count` messages, or "" if no others are affected."""
     try:
-        info, plan = decide_read(broker, vhost, queue, 1)
+        info, plan = decide_read(broker, vhost, queue, 1, allow_policy=True)
     except BrokerError:
         # The error can name the broker's host, which not every user may see.
         return _UNKNOWN
