@@ -162,15 +162,6 @@ def test_scripts_are_told_where_the_messages_are(site: Site, capsys) -> None:
     assert '"total":7' in capsys.readouterr().out
 
 
-def test_default_replay_fails_if_it_leaves_out_what_was_not_collected(site: Site, capsys) -> None:
-    site.collect()
-    CollectedQueue.objects.update(reason="The archive is full.")
-    publish_failures(site.shop, [("Deadlock", {"order": "ORD-99"})] * 2)
-    assert run_local_command(site.broker, site.shop.vhost) == 1
-    assert "newer messages stay in RabbitMQ" in capsys.readouterr().err
-    assert site.shop.count("dead") == 2
-
-
 def test_search_offers_what_covers_the_queue(site: Site) -> None:
     site.poll()
     assert site.open("broker_message_search", q="ORD-3").fields("Peek")["next"].endswith("ORD-3")

@@ -2,9 +2,11 @@
 
 import pika
 import pytest
+from django.core.management import call_command
 
 from brokers.registry.stored_details import load_queue_details
 from tests.messages.auto_scans.site import poll_now
+from tests.messages.collected.support import mark_collected
 from tests.messages.replays.test_retry_routes import get_first_note, run_replay
 from tests.messages.replays.test_target_capacity import TO_DEAD, TO_WORK
 from tests.support.waiting import wait_until
@@ -88,3 +90,16 @@ def test_message_archived_from_a_delay_queue_goes_to_the_queue_that_rejected_it(
     archive(api, watched_broker, shop, "jobs.retry", 1)
     assert run_replay(api, watched_broker, vhost, queue="jobs.retry", inbox=True).state == "done"
     assert (shop.count("jobs"), shop.count("jobs.retry")) == (1, 0)
+
+
+@pytest.mark.usefixtures("worker")
+def test_command_fails_until_it_has_replayed_a_queue_that_is_partly_collected(watched_broker, vhost, shop, api, capsys):
+    shop.dead_letter([b"collected"])
+    archive(api, watched_broker, shop, "dead", 1)
+    mark_collected(watched_broker, vhost, "dead", reason="The archive is full.")
+    shop.dead_letter([b"newer"])
+    with pytest.raises(SystemExit, match="1"):
+        call_command("replay", watched_broker.name, vhost, "dead")
+    assert "newer messages stay in RabbitMQ" in capsys.readouterr().err
+    call_command("replay", watched_broker.name, vhost, "dead")
+    assert [body for _, _, body in shop.take("work")] == [b"collected", b"newer"]

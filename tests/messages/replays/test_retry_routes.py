@@ -10,6 +10,7 @@ from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
 from brokers.jobs.models import Job
 from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.routing.choices import RETRIES, save_choice
 from brokers.messages.replay.routing.consumers import fetch_consumers
 from brokers.messages.undo.copies import summarize_undo_copies
 from brokers.rabbitmq.amqp.connection import connect
@@ -182,6 +183,18 @@ def test_unknown_permissions_keep_the_originals_until_an_answer(any_broker, vhos
     assert "Does the consumer" not in page.text
     copies = summarize_undo_copies(job.pk)
     assert (copies.count, copies.unanswered) == (len(BODIES), 0)
+
+
+def test_answer_during_a_job_releases_its_copies_when_it_is_canceled(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    add_subscriber(shop)
+    job = run_replay(api, watched_broker, vhost, canary=5)
+    assert summarize_undo_copies(job.pk).unanswered == 5
+    # The running job would write copies after the answer has released the earlier ones.
+    save_choice(watched_broker.pk, vhost, "work", RETRIES, "no")
+    api.call("POST", f"/replays/{job.pk}/cancel")
+    copies = summarize_undo_copies(job.pk)
+    assert (copies.count, copies.unanswered) == (5, 0)
 
 
 def test_stopped_consumer_is_checked_by_the_user_that_polls_saw(watched_broker, vhost, shop, api):
