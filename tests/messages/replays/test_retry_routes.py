@@ -2,9 +2,13 @@
 
 import re
 from html import unescape
+from importlib import import_module
+from types import SimpleNamespace
 
 import pytest
+from django.apps import apps
 from django.core.management import call_command
+from django.db import connection as database
 
 from brokers.access.usage.models import Observation
 from brokers.access.usage.operations import UsageOperation
@@ -195,6 +199,17 @@ def test_answer_during_a_job_releases_its_copies_when_it_is_canceled(watched_bro
     api.call("POST", f"/replays/{job.pk}/cancel")
     copies = summarize_undo_copies(job.pk)
     assert (copies.count, copies.unanswered) == (5, 0)
+
+
+def test_upgrade_asks_about_a_job_that_was_sent_despite_refused_retries(watched_broker, vhost, shop, api):
+    shop.dead_letter(BODIES)
+    job = run_replay(api, watched_broker, vhost)
+    Job.objects.filter(pk=job.pk).update(progress=job.progress | {"risks": ["retries_refused"]})
+    migration = import_module("brokers.messages.migrations.0041_retry_questions")
+    migration.ask_about_refused_retries(apps, SimpleNamespace(connection=database))
+    shown = api.get(f"/replays/{job.pk}")
+    assert shown["retry_questions"] == ["work"]
+    assert "may publish retries" in shown["outcome_summary"]
 
 
 def test_stopped_consumer_is_checked_by_the_user_that_polls_saw(watched_broker, vhost, shop, api):
