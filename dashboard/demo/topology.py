@@ -114,9 +114,7 @@ PEOPLE = (
     ShopUser("storefront", {SHOP: ("^$", "^(orders|payments)$", "^$")}),
     ShopUser("warehouse", {SHOP: ("^$", "^$", "^orders[.]")}),
     ShopUser("capture-worker", {SHOP: ("^$", "^(payments[.]retry|dead-letters)$", "^payments[.]")}),
-    ShopUser(
-        "payout-worker", {SHOP: ("^$", "^(payments|warren[.]replay[.]payments[.]payout)$", "^payments[.]payout$")}
-    ),
+    ShopUser("payout-worker", {SHOP: ("^$", "^payments$", "^payments[.]payout$")}),
     ShopUser("clickstream", {SHOP: ("^$", "^orders$", "^$")}),
     ShopUser("tenants", dict.fromkeys(TENANTS, ("^$", "^events$", "^(emails|webhooks|exports)$"))),
     # The monitoring user needs only empty permissions in each vhost to read its metrics.

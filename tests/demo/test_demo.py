@@ -182,7 +182,7 @@ def test_demo_dead_letters_can_be_replayed(demo: DashboardServer, folder: Path) 
         120,
         "payouts have failed",
     )
-    printed = demo.manage("replay", BROKER, "shop", "payments.payout.dlq")
+    printed = demo.manage("replay", BROKER, "shop", "payments.payout.dlq", "--doesnt-retry", "payments.payout")
     counts = json.loads(printed.strip().splitlines()[-1])
     assert counts["sent"] > 10, printed
     assert counts["in_doubt"] == counts["unroutable"] == counts["held"] == 0, printed

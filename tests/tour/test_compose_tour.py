@@ -121,6 +121,8 @@ def test_4_replay(page, group, outcome):
     see(page, "Sample messages")
     click(page, r"Replay \d")
     expect(page.locator("dialog[open]")).to_contain_text("payments.payout")
+    if group == "ProviderUnavailableError":
+        page.get_by_label("No, or its user may write there").check()
     click(page, r"Replay \d", "dialog[open]")
     expect(page.locator(".replay__result h2")).to_contain_text(re.compile(outcome))
 
