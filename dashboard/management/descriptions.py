@@ -58,8 +58,8 @@ DESCRIPTIONS: Final = {
         "error."
     ),
     "replay": (
-        "Replay the messages currently in a queue to their original exchange and routing key, to the queue they were "
-        "dead-lettered from, or to a queue or exchange that you choose. Waits for the replay to finish and prints the "
+        "Replay a queue's messages, or those that Warren has collected from it. By default, each message returns only "
+        "to the queue in which it failed. Waits for the replay to finish and prints the "
         "counts and the outcome as one JSON object. The exit status is 0 if every message was delivered."
     ),
     "resend_audit": (

@@ -42,6 +42,9 @@ _NEEDED: dict[tuple[int, ...], dict[str, str]] = {
 _DENIED = "denied the operation: "
 _ENTER_URL = "Enter the AMQP URL in the broker settings, such as amqp://rabbit.example.org:5673."
 
+# The reply code for a queue that another connection has exclusive use of.
+RESOURCE_LOCKED = 405
+
 
 class ClosedError(UnreachableError):
     """The connection was closed. The outcome of unconfirmed publishes and pending acks is unknown."""
@@ -87,7 +90,7 @@ def build_close_error(
     if code == 320 or (connection and code in {541, 504}):
         return ClosedError(ErrorKind.RESET, f"{where} closed the connection: {reason}", "Try again.", status=code)
     remedy = "Check the broker's log for details."
-    if code == 405:
+    if code == RESOURCE_LOCKED:
         remedy = "Another connection has exclusive use of the queue. Close that connection first."
     return ChannelClosedError(ErrorKind.REFUSED_REQUEST, f"{where}: {reason}", remedy, status=code)
 

@@ -85,7 +85,7 @@ def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, 
 def start_replay(
     request: HttpRequest, response: HttpResponse, body: NewReplay
 ) -> Status[StartedReplay] | Status[DryRunAnswer]:
-    """Start replaying the messages that are currently in a queue.
+    """Start replaying a queue's messages, or those that Warren has collected from it.
 
     By default, each message returns only to the queue in which it failed. You can name another target.
 

@@ -15,7 +15,9 @@ from brokers.messages.replay.routing.origin import Source, SourceFinder
 from brokers.messages.replay.routing.queue_routes import QueueRouteChooser
 from brokers.messages.replay.spec import Target
 
-UNKNOWN_SOURCE: Final = "Neither the headers nor the bindings identify one source queue. Choose a target queue."
+UNKNOWN_SOURCE: Final = (
+    "Neither the headers nor the bindings identify one source queue. Choose a target queue, or the original exchange."
+)
 UNKNOWN_ORIGIN: Final = "The headers don't record where the message came from. Choose a target queue or exchange."
 CONFLICT: Final = (
     "The headers don't match the queues that send their failures here, so they may be inherited from another message. "

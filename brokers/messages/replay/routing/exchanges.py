@@ -17,6 +17,7 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.replay.routing.claims import Address
 from brokers.messages.replay.routing.destination import Destination
 from brokers.rabbitmq.amqp.connection import Connection
+from brokers.rabbitmq.amqp.errors import RESOURCE_LOCKED
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
 from brokers.topology.reading import Topology
@@ -26,7 +27,6 @@ _MAX_NAME_BYTES: Final = 240
 _MAX_KEY_CHECKS: Final = 100
 # Nothing has this name or binding key, so deleting it only tests the permission.
 _UNUSED: Final = b".warren-check"
-_RESOURCE_LOCKED: Final = 405
 _HOW_TO_PERMIT: Final = (
     "Give the management user the configure, write and read permissions on warren.replay.* exchanges, and the write "
     "permission on the target queue."
@@ -92,7 +92,7 @@ class TargetExchanges:
             with suppress(NotFoundError):
                 self._get_channel().unbind_queue(queue.encode(), exchange, key + _UNUSED)
         except BrokerError as error:
-            if isinstance(error, ForbiddenError) or error.status == _RESOURCE_LOCKED:
+            if isinstance(error, ForbiddenError) or error.status == RESOURCE_LOCKED:
                 return False
             raise
         return self.may_publish((exchange, key))
@@ -151,7 +151,7 @@ class TargetExchanges:
             with suppress(NotFoundError):
                 self._get_channel().unbind_queue(queue.encode(), exchange, _UNUSED)
         except BrokerError as error:
-            if isinstance(error, ForbiddenError) or error.status == _RESOURCE_LOCKED:
+            if isinstance(error, ForbiddenError) or error.status == RESOURCE_LOCKED:
                 return _HOW_TO_PERMIT if isinstance(error, ForbiddenError) else "The target queue is exclusive."
             raise
         return ""
@@ -166,7 +166,7 @@ class TargetExchanges:
         try:
             self._get_channel().bind_queue(queue.encode(), exchange, b"")
         except BrokerError as error:
-            if not isinstance(error, NotFoundError) and error.status != _RESOURCE_LOCKED:
+            if not isinstance(error, NotFoundError) and error.status != RESOURCE_LOCKED:
                 raise
             # RabbitMQ deletes only an exchange that has had a binding.
             self._get_channel().delete_unused_exchange(exchange)

@@ -14,6 +14,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.sources.disk_write import DiskWriteWait, delays_writes
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.connection import Connection, connect
+from brokers.rabbitmq.amqp.errors import RESOURCE_LOCKED
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.structs import Queue
 from brokers.registry.connections import get_amqp_address
@@ -21,7 +22,6 @@ from brokers.registry.models import Broker
 
 _STATS_CACHE_S = 1.0
 _RETRY_S = 30.0
-_RESOURCE_LOCKED = 405
 REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
 _DOUBTED = frozenset({MessageOutcome.DOUBT, MessageOutcome.ARRIVED, MessageOutcome.SENT_AGAIN, MessageOutcome.STORED})
 
@@ -77,7 +77,7 @@ class QueueMeter:
         try:
             return channel.fetch_queue_counts(queue.encode())
         except BrokerError as error:
-            if not isinstance(error, ForbiddenError | NotFoundError) and error.status != _RESOURCE_LOCKED:
+            if not isinstance(error, ForbiddenError | NotFoundError) and error.status != RESOURCE_LOCKED:
                 raise
             # RabbitMQ logs each refusal.
             self._retry_at[queue] = clock.monotonic() + _RETRY_S
