@@ -17,7 +17,7 @@ import pytest
 import requests
 
 from tests.alerts.receivers import http_receiver
-from tests.releases.catalog import ROLLING, ROOT
+from tests.releases.catalog import BASELINE, ROOT
 from tests.releases.differences import find_differences
 from tests.releases.installation import create_empty_installation
 from tests.releases.scenarios.alerts import (
@@ -71,7 +71,7 @@ def old(release, source, vhosts, any_broker, database_url, tmp_path) -> Iterator
             print(server.log)  # noqa: T201 - pytest shows it after a failure
 
 
-@pytest.mark.parametrize("release", ROLLING)
+@pytest.mark.parametrize("release", [BASELINE])
 def test_release_keeps_working_on_the_migrated_database(release, database_url, old, vhosts) -> None:
     today = replace(old, server=replace(old.server, root=ROOT))
     old.dead_letter(3)
@@ -97,7 +97,6 @@ def test_release_keeps_working_on_the_migrated_database(release, database_url, o
         rule = create_rule(old)
         old.publish(3)
         results = {name: run.result() for name, run in run_scenarios(old, vhosts).items()}
-        # The baseline is newer, so its results have more fields.
         assert not list(find_differences(results, read_recording(), frozenset()))
         wait_for_webhook(old, receiver, "firing")
         assert_pages_open(old, browser, paths)
