@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 
 from tests.soak.default_replay.seeds import WORK, Scenario
 
+_LEAST_FAILURES_TO_PAUSE = 10
+
 
 @dataclass
 class Observed:
@@ -22,7 +24,6 @@ class Observed:
     # In the dead-letter queue or the archive, without and with a replay's headers.
     unsent: Counter[int] = field(default_factory=Counter)
     returned: Counter[int] = field(default_factory=Counter)
-    safety_copies: set[int] = field(default_factory=set)
     undo_copies_without_expiry: set[int] = field(default_factory=set)
     # How many messages each other queue got.
     copies: Counter[str] = field(default_factory=Counter)
@@ -56,15 +57,14 @@ def _find_message_fault(scenario: Scenario, observed: Observed, number: int) -> 
     if scenario.is_dlq_unbound and number < scenario.count and not observed.unsent[number]:
         return "sent to a target that has no consumers and drops its rejections"
     # A consumer's own retries can also fill the queue.
-    has_retried = observed.failed_again and scenario.consumer.retry != "reject"
+    has_retried = observed.failed_again and scenario.consumer.retry != "reject" and scenario.target.max_length
     if observed.returned[number] and number not in observed.failed_again and not has_retried:
         return "expired in the target or overflowed it"
     return ""
 
 
 def _has_lasting_copy(scenario: Scenario, observed: Observed, number: int) -> bool:
-    if number in observed.safety_copies:
-        return True
+    # The application fails its messages with basic.get, so Warren has never seen a consumer that is stopped.
     are_permissions_unknown = not scenario.is_administrator or scenario.consumer.state == "stopped"
     return are_permissions_unknown and number in observed.undo_copies_without_expiry
 
@@ -78,8 +78,7 @@ def _may_hold(scenario: Scenario, observed: Observed, number: int) -> bool:
 
 def _may_pause(scenario: Scenario, observed: Observed) -> bool:
     if scenario.consumer.state != "stopped":
-        return bool(observed.failed_again)
+        return len(observed.failed_again) >= _LEAST_FAILURES_TO_PAUSE
     target = scenario.target
     lacks_room = target.max_length is not None and scenario.total > target.max_length
-    drops_rejections = scenario.is_dlq_unbound or scenario.failure_route == "republished"
-    return bool(lacks_room or target.ttl_ms or target.expires_ms or drops_rejections)
+    return bool(lacks_room or target.ttl_ms or target.expires_ms or scenario.is_dlq_unbound)

@@ -142,12 +142,11 @@ class Run:
         observed = self._observed
         self._dead_letters += self._drain(DLQ)
         stored = list(self._dead_letters)
-        observed.safety_copies.clear()
         observed.undo_copies_without_expiry.clear()
         for content in read_stored_content(self._warren, self._vhost):
             if content.place == "copy":
-                observed.safety_copies.add(int(content.body))
-            elif content.place != UNDO:
+                continue  # a safety copy doesn't stand in for its message
+            if content.place != UNDO:
                 stored.append((pika.BasicProperties().decode(content.properties), content.body))
             elif content.expires_ms is None:
                 observed.undo_copies_without_expiry.add(int(content.body))
@@ -160,13 +159,13 @@ class Run:
         """Count the outcomes, and return Warren's account of the job."""
         observed = self._observed
         job = self._warren.call_api("GET", f"replays/{self._job_id}")
-        lines = self._warren.call_api("GET", f"replays/{self._job_id}/letters?page_size=500")["items"]
+        pages = [f"replays/{self._job_id}/letters?page_size=500&page={page}" for page in (1, 2)]
+        lines = [line for page in pages for line in self._warren.call_api("GET", page)["items"]]
         missing = {number for number in range(self._scenario.total) if not observed.count_instances(number)}
         self.totals["Messages: all"] = self._scenario.total
         self.totals["Messages: handled"] = observed.handled.total()
         self.totals["Messages: not sent"] = observed.unsent.total()
         self.totals["Messages: dead-lettered again"] = observed.returned.total()
-        self.totals["Messages: only a safety copy"] = len(missing & observed.safety_copies)
         self.totals["Messages: only an undo copy without expiry"] = len(missing & observed.undo_copies_without_expiry)
         self.totals["Seeds: sent completely"] = int(not observed.unsent)
         self.totals.update(f"Messages held: {_generalize(line['note'])}" for line in lines if line["outcome"] == "held")

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 WORK = "work"
 DLQ = "work.dlq"
 
+_MORE_THAN_THE_BACKLOG_LIMIT = 600
 _EXCHANGES = ("default", "direct", "topic", "topic", "fanout", "headers", "exchange-to-exchange", "alternate")
 _SUBSCRIBERS = ((), (), ("same",), ("all",), ("one key",), ("unrelated",), ("same", "all"))
 _QUEUE_TYPES = ("classic", "quorum")
@@ -95,6 +96,8 @@ def generate_scenario(seed: int) -> Scenario:
     ladder = chance.choice(("exchanges", "expiring", "ring")) if retry == "ladder" else ""
     failure_route = _choose_failure_route(chance, retry, ladder)
     state = chance.choice(("running", "running", "slow", "stopped"))
+    if state == "running" and not ladder and seed % 8 == 7:
+        count = _MORE_THAN_THE_BACKLOG_LIMIT
     failing_share = 0 if retry == "none" else chance.choice((0.1, 0.4, 1))
     consumer = Consumer(
         state=state,

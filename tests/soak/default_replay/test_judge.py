@@ -47,9 +47,10 @@ def test_pause_requires_failures_or_an_unsafe_target_without_consumers():
     for target in (Target(ttl_ms=1), Target(expires_ms=1), Target(max_length=0)):
         assert list_faults(replace(STOPPED, target=target), paused) == []
         assert list_faults(replace(ORDINARY, target=target), paused) == PAUSED
-    assert list_faults(replace(STOPPED, failure_route="republished"), paused) == []
+    assert list_faults(replace(STOPPED, failure_route="republished"), paused) == PAUSED
     assert list_faults(replace(STOPPED, target=Target(max_length=1)), paused) == PAUSED
-    assert list_faults(ORDINARY, Observed("paused", returned=ONCE, failed_again={0})) == []
+    assert list_faults(ORDINARY, Observed("paused", returned=ONCE, failed_again={0})) == PAUSED
+    assert list_faults(ORDINARY, Observed("paused", returned=ONCE, failed_again=set(range(10)))) == []
 
 
 def test_idle_target_that_drops_rejections_gets_nothing():
