@@ -169,6 +169,8 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     # The most replayed messages that may be waiting for a target's consumers. If set, the replay also sends only what
     # the target can hold.
     max_backlog: int | None = None
+    # A user removed `max_backlog` from the started job. Overflowing a queue requires a confirmed dry run.
+    keeps_length_limits: bool = False
     # Keyed by target queue. These override the saved answers.
     retry_answers: Mapping[str, RetryAnswer] = {}
     # Keyed by path. See `header_edits`.

@@ -110,7 +110,9 @@ def set_replay_rate(actor: Actor, job: Job, rate: float | None) -> None:
 
 def disable_replay_protection(actor: Actor, job: Job) -> None:
     """Let a paused replay send regardless of failures and backlog. Raises RefusedError and ActionRefusedError."""
-    params = {"pause_on_failures": False, "max_backlog": None}
+    params: dict[str, object] = {"pause_on_failures": False, "max_backlog": None}
+    if parse_replay_spec(job.params).max_backlog is not None:
+        params["keeps_length_limits"] = True
     _change_stopped_replay(actor, "letters.disable_replay_protection", job, "protection", params)
 
 

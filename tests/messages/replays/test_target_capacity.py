@@ -105,6 +105,18 @@ def test_repeated_request_replaces_its_paused_job(watched_broker, vhost, shop, a
     assert Job.objects.get(pk=first.pk).state == "cancelled"
 
 
+def test_disabled_protection_ignores_a_ttl_but_drops_nothing_to_make_room(watched_broker, vhost, shop, api, admin):
+    fail_numbers(shop, 30, max_length=20, message_ttl=600_000)
+    publish_numbers(shop, 15, "work", message_id="live")
+    job = run_replay(api, watched_broker, vhost)
+    assert job.counts["sent"] == 0
+    admin.post(f"/replays/{job.pk}/steer", {"do": "resume", "unprotected": "on"})
+    job = run_job()
+    assert (job.state, job.counts["sent"]) == ("paused", 5)
+    assert "send anyway" not in job.detail
+    assert [properties.message_id for _, properties, _ in shop.take("work")].count("live") == 15
+
+
 def test_job_that_a_user_paused_is_not_replaced(watched_broker, vhost, shop, api):
     fail_numbers(shop, 3)
     body = {"broker_id": watched_broker.pk, "vhost": vhost, "queue": "dead"}

@@ -19,7 +19,7 @@ from brokers.messages.replay.routing.routes import (
     describe_full_queue,
     describe_unavailable_queue,
 )
-from brokers.messages.replay.sending.target_pacer import HOW_TO_OVERRIDE, TargetPacer
+from brokers.messages.replay.sending.target_pacer import TargetPacer
 from brokers.messages.replay.sending.target_probe import FreeSpace, TargetQueueInspector
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.queues import QueueMeter
@@ -84,7 +84,7 @@ def forecast_pauses(
             fitting = room.count_messages_that_fit(count, size)
             if fitting < count and not room.wait_s:
                 when = f"after {format_message_count(fitting)}" if fitting else "before it sends to this queue"
-                warnings.append(f"The replay would pause {when}. {room.reason} {HOW_TO_OVERRIDE}")
+                warnings.append(f"The replay would pause {when}. {room.reason}")
     return tuple(warnings)
 
 

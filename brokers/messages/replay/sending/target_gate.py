@@ -17,7 +17,7 @@ from brokers.messages.errors import ReplayPausedError
 from brokers.messages.replay.recovery.ledger import MessageOutcome
 from brokers.messages.replay.routing.routes import Route, Routes, TargetQueue, describe_unavailable_queue
 from brokers.messages.replay.sending.batch import ReplayMessage
-from brokers.messages.replay.sending.target_pacer import HOW_TO_OVERRIDE, TargetPacer
+from brokers.messages.replay.sending.target_pacer import TargetPacer
 from brokers.messages.replay.sending.target_probe import FreeSpace, TargetQueueInspector
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
@@ -126,8 +126,7 @@ class TargetAvailabilityGuard:
     def _list_limited_queues(self, route: Route, message: ReplayMessage) -> Sequence[TargetQueue]:
         if self._pacer is None:
             return route.queues_needing_capacity_check
-        queues = self._pacer.apply_expiration(route.queues, message.outgoing.properties)
-        return [queue for queue in queues if self._pacer.can_lose_messages(queue, message.outgoing.destination)]
+        return self._pacer.list_limited_queues(route.queues, message.outgoing)
 
     def _measure_size(self, message: ReplayMessage) -> int:
         """Some queues count a message's properties too. The pacer must never exceed a limit, so it assumes that."""
@@ -183,7 +182,7 @@ class TargetAvailabilityGuard:
         self._full_since = self._full_since or now
         until = self._full_since + room.wait_s
         if self._pacer and now >= until:
-            raise ReplayPausedError(f"{room.reason} {HOW_TO_OVERRIDE}")
+            raise ReplayPausedError(room.reason)
         self._schedule_route_recheck_or_give_up(route, room.reason, until, _RECHECK_FULL_S)
         if self._pacer and now - self._full_since < _REPORT_AFTER_S:
             self.waits_for = ""

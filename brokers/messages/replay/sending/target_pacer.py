@@ -15,6 +15,7 @@ from typing import Final
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
 from brokers.messages.queues.unacked import STATS_LAG_S
+from brokers.messages.replay.preparing.outgoing import Outgoing
 from brokers.messages.replay.routing.destination import Destination
 from brokers.messages.replay.routing.paths import MessagePaths
 from brokers.messages.replay.routing.routes import TargetQueue
@@ -25,8 +26,9 @@ from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.properties import get_text_property
 
-HOW_TO_OVERRIDE: Final = (
-    "To send anyway, disable the protection, or replay with `--no-max-backlog` (`max_backlog` null in the API)."
+_HOW_TO_OVERRIDE: Final = (
+    "To send anyway, turn off “Keep pace with the consumers” (`--no-max-backlog`, or `max_backlog` null in the API), or "
+    "select “Disable protection” on a paused job."
 )
 # Consumers can leave, so a measurement doesn't last.
 _VALID_S: Final = 1.0
@@ -105,17 +107,19 @@ class TargetPacer:
         self._names_queues = names_queues
         self._targets: dict[str, _Target] = {}
 
-    def apply_expiration(self, queues: Sequence[TargetQueue], properties: bytes) -> Sequence[TargetQueue]:
-        """Return the queues with a stored message's own TTL. A message in RabbitMQ would expire sooner where it is."""
-        expiration = get_text_property(properties, "expiration") if self._spec.from_archive else None
-        if not expiration or not expiration.isdigit():
-            return queues
-        return [replace(queue, ttl_ms=int(min(queue.lifetime_ms, int(expiration)))) for queue in queues]
+    def list_limited_queues(self, queues: Sequence[TargetQueue], outgoing: Outgoing) -> list[TargetQueue]:
+        """Return the queues that must be measured before they get a message, with the limits that apply to it."""
+        if self._spec.max_backlog is None:
+            return [replace(queue, ttl_ms=None, unused_ms=None) for queue in queues if queue.capacity]
+        # A message that is still in RabbitMQ would expire sooner where it is.
+        expiration = get_text_property(outgoing.properties, "expiration") if self._spec.from_archive else None
+        if expiration and expiration.isdigit():
+            queues = [replace(queue, ttl_ms=int(min(queue.lifetime_ms, int(expiration)))) for queue in queues]
+        return [queue for queue in queues if self.can_lose_messages(queue, outgoing.destination)]
 
     def can_lose_messages(self, queue: TargetQueue, destination: Destination) -> bool:
-        """Return whether a queue must be measured before it gets this message."""
         has_expiry = queue.ttl_ms is not None or queue.unused_ms is not None
-        return has_expiry or bool(queue.capacity) or _drops_rejection(queue, destination)
+        return has_expiry or bool(queue.capacity) or self._drops_rejection(queue, destination)
 
     def record_sent(self, queue: TargetQueue, size: int) -> None:
         if target := self._targets.get(queue.name):
@@ -142,11 +146,12 @@ class TargetPacer:
         self, queue: TargetQueue, destination: Destination, target: _Target, sample: QueueSample, size: int
     ) -> FreeSpace:
         space = _subtract_backlog(queue, sample.ready, target.estimate_ready_bytes(sample, size))
-        problem = f"no room for more messages ({queue.describe_capacity()})"
+        space.reason = (
+            f"has no consumers, and no room for more messages ({queue.describe_capacity()}). Start a consumer, or "
+            "raise the limit."
+        )
         if hazard := self._find_idle_hazard(queue, destination):
-            space = FreeSpace(0)
-            problem = hazard
-        space.reason = f"has no consumers, and {problem}. Start a consumer first."
+            space = FreeSpace(0, reason=f"has no consumers, and {hazard}. Start a consumer first. {_HOW_TO_OVERRIDE}")
         if sample.is_polled:
             space.wait_s = 2 * STATS_LAG_S
         elif target.has_had_readers:
@@ -161,12 +166,18 @@ class TargetPacer:
             return ""
         if queue.ttl_ms is not None:
             return f"its messages expire after {_format_ms(queue.ttl_ms)}"
-        return "RabbitMQ would drop a message that fails there again" if _drops_rejection(queue, destination) else ""
+        if self._drops_rejection(queue, destination):
+            return "RabbitMQ would drop a message that fails there again"
+        return ""
+
+    def _drops_rejection(self, queue: TargetQueue, destination: Destination) -> bool:
+        return self._spec.max_backlog is not None and destination.drops_rejection and destination.queue == queue.name
 
     def _measure_consumed_queue(self, queue: TargetQueue, target: _Target, sample: QueueSample, size: int) -> FreeSpace:
         ttl_ms = queue.ttl_ms
         if ttl_ms is not None and ttl_ms < _MIN_TTL_MS:
-            return FreeSpace(0, reason=f"expires its messages after {ttl_ms} ms, which is too soon to pace a replay.")
+            reason = f"expires its messages after {ttl_ms} ms, which is too soon to pace a replay."
+            return FreeSpace(0, reason=f"{reason} {_HOW_TO_OVERRIDE}")
         if ttl_ms is not None and target.flow.sent and clock.monotonic() - target.moved_at > 0.9 * ttl_ms / 1000:
             reason = f"expires its messages after {_format_ms(ttl_ms)}, and its consumers took none in that time."
             return FreeSpace(0, reason=f"{reason} Check the consumers. Waiting messages may have expired.")
@@ -186,7 +197,9 @@ class TargetPacer:
         if not sample.ready and not space.count_messages_that_fit(1, size):
             if whole.count_messages_that_fit(1, size):
                 return replace(space, messages=1, size=whole.size)
-            return FreeSpace(0, reason=f"has no room for the next message ({queue.describe_capacity()}).")
+            return FreeSpace(
+                0, reason=f"has no room for the next message ({queue.describe_capacity()}). Raise the limit."
+            )
         return space
 
 
@@ -194,10 +207,6 @@ def _subtract_backlog(queue: TargetQueue, ready: int, ready_bytes: float) -> Fre
     length = queue.capacity.get("max-length")
     size = queue.capacity.get("max-length-bytes")
     return FreeSpace(None if length is None else length - ready, None if size is None else size - ready_bytes)
-
-
-def _drops_rejection(queue: TargetQueue, destination: Destination) -> bool:
-    return destination.drops_rejection and destination.queue == queue.name
 
 
 def _format_ms(duration_ms: int) -> str:

@@ -172,7 +172,7 @@ class ReplayAttempt:
     def _is_paced(self) -> bool:
         # A dead-letter queue had the same TTL and no consumers before the messages left it.
         returns_dead_letters = self.spec.target.is_put_back and self._sources.is_dead_letter_queue
-        return self.spec.max_backlog is not None and not returns_dead_letters
+        return (self.spec.max_backlog is not None or self.spec.keeps_length_limits) and not returns_dead_letters
 
     def _build_pacer(self) -> TargetPacer | None:
         if not self._is_paced:
