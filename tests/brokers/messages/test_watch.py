@@ -123,7 +123,7 @@ def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
 
     def is_drained(work, retry_depth):
         samples = {"work": work, "retry": QueueSample(retry_depth)}
-        check_targets(watch, SimpleNamespace(fetch_sample=lambda name, **_: samples[name]))
+        check_targets(watch, SimpleNamespace(fetch_sample=lambda name, **_: samples[name]), lambda _: False)
         return watch.drained_ms is not None
 
     assert not is_drained(QueueSample(0, 1, total=35), 0)

@@ -9,6 +9,7 @@ from tests.messages.auto_scans.site import poll_now
 from tests.messages.collected.support import mark_collected
 from tests.messages.replays.test_retry_routes import get_first_note, run_replay
 from tests.messages.replays.test_target_capacity import TO_DEAD, TO_WORK
+from tests.support.messages.outcomes import check_result
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
@@ -90,6 +91,16 @@ def test_message_archived_from_a_delay_queue_goes_to_the_queue_that_rejected_it(
     archive(api, watched_broker, shop, "jobs.retry", 1)
     assert run_replay(api, watched_broker, vhost, queue="jobs.retry", inbox=True).state == "done"
     assert (shop.count("jobs"), shop.count("jobs.retry")) == (1, 0)
+
+
+def test_archiving_a_target_queue_is_no_success_of_its_replay(watched_broker, vhost, shop, api):
+    shop.dead_letter([b"a", b"b"])
+    job = run_replay(api, watched_broker, vhost)
+    archive(api, watched_broker, shop, "work", 2)
+    wait_until(lambda: check_result(job).outcome not in {"waiting", "processing"}, 60, "the replay has an outcome")
+    result = check_result(job)
+    assert result.outcome == "unknown"
+    assert "removed messages from the target queue" in result.detail
 
 
 @pytest.mark.usefixtures("worker")

@@ -23,12 +23,15 @@ from brokers.rabbitmq.management.structs import Queue
 _FIRST_PEEK_INTERVAL_MS = 1000
 
 
-def check_targets(watch: Watch, meter: QueueMeter) -> None:
+def check_targets(watch: Watch, meter: QueueMeter, was_read_by_warren: Callable[[str], bool]) -> None:
     """Find out whether the consumers have worked through the replayed messages. Raises BrokerError."""
     now_ms = clock.now_ms()
     for name, target in watch.targets.items():
         sample = meter.fetch_sample(name)
         if sample is not None:
+            has_new_acks = sample.acks != target.ack_counter
+            if has_new_acks and not target.is_drained and was_read_by_warren(name):
+                watch.blind_spot = "Warren has since removed messages from the target queue, and those count as acks."
             target.record_sample(sample, now_ms)
             target.update_drained(sample, watch.failed + watch.suspected, watch.sent_ms, now_ms)
         elif not target.is_drained:

@@ -18,7 +18,7 @@ from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.check import check_failure_queues, check_targets, may_set_policy
 from brokers.messages.replay.watch.failures import MAX_DEPTH, is_harmless_to_read
-from brokers.messages.replay.watch.queues import QueueMeter
+from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.results import save_watch
 from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import Watch, load_watch
@@ -49,6 +49,10 @@ def _check_if_due(job_id: int) -> None:
         check_replay(Job.objects.get(pk=job_id))
 
 
+def _has_removed_messages(job: Job, meter: QueueMeter, queue: str) -> bool:
+    return count_removed_messages(meter.broker.pk, meter.vhost, queue, job.started_ms or job.created_ms) > 0
+
+
 def check_replay(job: Job) -> None:
     """Update a replay's outcome from the broker, and schedule the next check."""
     spec, watch, began_ms = parse_replay_spec(job.params), load_watch(job.progress), clock.now_ms()
@@ -62,7 +66,7 @@ def check_replay(job: Job) -> None:
     with closing(QueueMeter(broker, spec.target_vhost, f"Warren: replay {job.pk}, watching")) as meter:
         try:
             # Targets come first, so that a message that has left one is already in its failure queue.
-            check_targets(watch, meter)
+            check_targets(watch, meter, partial(_has_removed_messages, job, meter))
             check_failure_queues(watch, meter, job)
             watch.error = ""
             is_rescan_pending = _rescan_if_outdated(job, spec, watch, meter, began_ms)
