@@ -9,7 +9,7 @@ from typing import Any
 from django.db import IntegrityError, transaction
 
 from brokers.core import clock
-from brokers.jobs.models import LIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
+from brokers.jobs.models import ACTIVE, LIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.signals import job_ended
 from brokers.jobs.uploads import delete_upload
 from brokers.registry.models import Broker
@@ -32,9 +32,10 @@ class BusyError(JobError):
 
     def __init__(self, job: Job) -> None:
         who = f", started by {job.by_whom}," if job.by_whom else ""
+        advice = "Wait for the job to end" if job.state in ACTIVE else "Resume the job"
         # Omit the job's title, which may name a resource that this user can't view.
         super().__init__(
-            f"Job {job.pk}{who} is using the same source and is {job.state}. Wait for the job to end, or cancel it.",
+            f"Job {job.pk}{who} is using the same source and is {job.state}. {advice}, or cancel it.",
             job,
         )
 

@@ -60,7 +60,8 @@ DESCRIPTIONS: Final = {
     "replay": (
         "Replay a queue's messages, or those that Warren has collected from it. By default, each message returns only "
         "to the queue in which it failed. Waits for the replay to finish and prints the "
-        "counts and the outcome as one JSON object. The exit status is 0 if every message was delivered."
+        "counts and the outcome as one JSON object. "
+        "The exit status is 0 if every message was sent. With --wait, the consumers must also have processed them."
     ),
     "resend_audit": (
         "Forward audit log entries again, after the receiver lost data or you changed WARREN_AUDIT_FORWARD."

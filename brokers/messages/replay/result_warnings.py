@@ -22,7 +22,10 @@ _HOW_TO_ANSWER = (
     "(`doesnt_retry` in the API and MCP)."
 )
 RETRIES_UNKNOWN = f"Warren couldn’t check whether a consumer may publish retries to this route. {_HOW_TO_ANSWER}"
-RETRIES_REFUSED = f"Messages were held back because their consumer could lose a retry. {_HOW_TO_ANSWER}"
+RETRIES_REFUSED = (
+    "Messages were held back because their consumer could lose a retry. Give its user the write permission that a dry "
+    f"run or the job’s message list names. {_HOW_TO_ANSWER}"
+)
 _RISKS: dict[str, str] = {
     RiskCode.RETRIES_UNKNOWN: RETRIES_UNKNOWN,
     RiskCode.UNEXPECTED_SOURCE: "The headers named a source queue whose failures now lead elsewhere.",

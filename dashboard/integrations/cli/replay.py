@@ -48,7 +48,7 @@ _ENDINGS: Final = {"failed": "failed", "cancelled": "was canceled", "paused": "i
 _UNDELIVERED: Final = {
     "in_doubt": "in doubt: sent but not confirmed.",
     "unroutable": "not delivered: unroutable, or rejected by the broker.",
-    "held": "held back: see the replay's page for the reasons.",
+    "held": "held back: --dry-run or the replay's page shows the reasons.",
     "missing": "missing: removed from the queue after the replay started.",
 }
 
@@ -58,6 +58,7 @@ class StartedReplay(NamedTuple):
     url: str
     title: str = ""
     collected_note: str = ""
+    is_from_archive: bool = False
 
 
 class ReplayTransport(Protocol):
@@ -80,7 +81,7 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     fields = _build_request_fields(options)
     if options.dry_run:
         return _print_dry_run(transport.dry_run(options, fields), compact=compact_dry_run)
-    replay_id, url, title, note = transport.start_replay(options, fields)
+    replay_id, url, title, note, is_from_archive = transport.start_replay(options, fields)
     if note:
         print_to_stderr(note)
     try:
@@ -95,7 +96,8 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
     for line in lines:
         print_to_stderr(line)
-    is_partial = bool(note) and options.from_archive is None
+    # The default chose the archive, although the queue has newer messages.
+    is_partial = bool(note) and is_from_archive and options.from_archive is None
     return int(bool(lines) or is_partial or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
@@ -212,7 +214,9 @@ class _RemoteTransport:
         confirmation = {"confirmation": options.confirmation} if options.confirmation else {}
         replay = self._post_replay(options, fields | confirmation)
         url = f"{self.client.url}/replays/{replay['id']}"
-        return StartedReplay(replay["id"], url, collected_note=replay["collected_note"])
+        return StartedReplay(
+            replay["id"], url, collected_note=replay["collected_note"], is_from_archive=replay["inbox"]
+        )
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         last_note, noted_at = "", clock.monotonic()

@@ -365,7 +365,8 @@ def replays() -> str:
     asker = CALLER.get()
     body = asker.get("/replays", page_size=10)
     lines = [
-        f"- {replay['id']}, {replay['queue']} in {replay['vhost']}: {replay['state']}. {replay['sentence']} "
+        f"- {replay['id']}, {replay['queue']} in {replay['vhost']}: {replay['outcome']}. "
+        f"{replay['outcome_summary']} {replay['sentence']} "
         f"{asker.build_url(reverse('pages:replay', args=[replay['id']]))}"
         for replay in body["items"]
     ]

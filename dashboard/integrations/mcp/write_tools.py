@@ -66,6 +66,7 @@ def replay_messages(
     group: str = "",
     confirm: str = "",
     *,
+    from_archive: bool | None = None,
     keep_routing_key: bool = DEFAULTS.keep_routing_key,
     pause_on_failures: bool = DEFAULTS.pause_on_failures,
     max_backlog: int | None = DEFAULTS.max_backlog,
@@ -76,7 +77,7 @@ def replay_messages(
     """Replay a dead-letter queue's messages to the queues that dead-lettered them.
 
     To replay only one failure group, set `group` to a group key returned by the `failed_messages` tool.
-    If Warren collects the queue, its collected messages are replayed.
+    `from_archive` replays the queue's archived messages, which is the default if Warren collects the queue.
 
     `header_edits` maps header names to "reset" (to 0), "remove", or "keep" (ignore the queue's saved edit).
     `doesnt_retry` lists the queues whose consumers don't retry through the exchange that they received. Set it only if
@@ -90,7 +91,7 @@ def replay_messages(
     request = ReplayRequest(
         vhost,
         queue,
-        from_archive=replays_from_archive(row.pk, vhost, queue),
+        from_archive=replays_from_archive(row.pk, vhost, queue, requested=from_archive),
         select=chosen,
         allow_policy=allow_policy,
         keep_routing_key=keep_routing_key,
@@ -121,6 +122,8 @@ def replay_messages(
             ]
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
             lines += _describe_message_changes(trial)
+            if trial.examined >= trial.total and not trial.go and not trial.why:
+                return mark_as_untrusted([*lines, "This replay would send no messages."])
             preview = preview_replay(row, request, trial)
             lines.append(preview.undo)
             lines.append(

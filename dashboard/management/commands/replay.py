@@ -62,7 +62,8 @@ class Command(LocalFlowCommand):
             job = start_audited_replay(access, request, consent=consent)
         except jobs.BusyError as error:
             raise CommandError(f"{error} See {_build_replay_url(error.job)}") from error
-        return StartedReplay(job.pk, _build_replay_url(job), job.title, _describe_collected(broker, request))
+        note = _describe_collected(broker, request)
+        return StartedReplay(job.pk, _build_replay_url(job), job.title, note, request.from_archive)
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         job = Job.objects.get(pk=replay_id)

@@ -245,7 +245,7 @@ class DryRunAnswer(Schema):
     warnings: list[str] = Field(
         description="Risks for the application, and how unclear values in the request were read."
     )
-    collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
+    collected_note: str = Field("", description="Where the queue's other messages are, if any were left out.")
     confirmation: str = Field(
         description="Send this token as `confirmation` to move no more messages than this dry run counted. If "
         "`max_backlog` is null, it also accepts the warnings in `full`."

@@ -15,9 +15,9 @@ from dashboard.messages.queries.selected import read_param
 PEEK_ADVICE = "Read them with `warren search`, or with the queue's /scan/messages?archived=true in the API."
 _NOT_COLLECTED = (
     "Warren has stopped following this queue, so newer messages stay in RabbitMQ and are not included. "
-    'Replay them with --no-from-archive, or with `"inbox": false` in the API.'
+    'Replay them with --no-from-archive, with `"inbox": false` in the API, or with from_archive=false in MCP.'
 )
-_REPLAY_ADVICE = 'Replay them with --from-archive, or with `"inbox": true` in the API.'
+_REPLAY_ADVICE = 'Replay them with --from-archive, with `"inbox": true` in the API, or with from_archive in MCP.'
 
 
 def count_collected(broker_id: int, vhost: str, queue: str) -> int | None:
@@ -39,9 +39,10 @@ def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> s
 
 
 def describe_omitted_by_replay(broker_id: int, vhost: str, queue: str, *, from_archive: bool) -> str:
-    """Return a note if a collected queue has messages both in RabbitMQ and in the archive."""
+    """A replay reads either RabbitMQ or the archive. Return a note if the other has messages too."""
     if not from_archive:
-        return describe_collected(broker_id, vhost, queue, _REPLAY_ADVICE)
+        count = count_messages_by_queue(broker_id)[vhost, queue]
+        return f"Not included: {format_message_count(count)} in Warren's archive. {_REPLAY_ADVICE}" if count else ""
     stopped = get_collected_queues().filter(broker=broker_id, vhost=vhost, queue=queue).exclude(reason="")
     return _NOT_COLLECTED if stopped.exists() else ""
 

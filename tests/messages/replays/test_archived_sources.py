@@ -5,10 +5,14 @@ import pytest
 from django.core.management import call_command
 
 from brokers.registry.stored_details import load_queue_details
+from dashboard.accounts.tokens import create_token
+from tests.integrations.mcp.test_acting_tools import extract_confirmation_code
+from tests.integrations.mcp.test_read_tools import Assistant
 from tests.messages.auto_scans.site import poll_now
 from tests.messages.collected.support import mark_collected
 from tests.messages.replays.test_retry_routes import get_first_note, run_replay
 from tests.messages.replays.test_target_capacity import TO_DEAD, TO_WORK
+from tests.messages.replays.test_undo import run_job
 from tests.support.messages.outcomes import check_result
 from tests.support.waiting import wait_until
 
@@ -101,6 +105,20 @@ def test_archiving_a_target_queue_is_no_success_of_its_replay(watched_broker, vh
     result = check_result(job)
     assert result.outcome == "unknown"
     assert "removed messages from the target queue" in result.detail
+
+
+def test_assistant_finds_archived_messages_and_learns_the_outcome(watched_broker, vhost, shop, api):
+    shop.dead_letter([b"a", b"b"])
+    archive(api, watched_broker, shop, "dead", 2)
+    assistant = Assistant(create_token(api.user, "assistant", assistants_act=True)[0])
+    source = {"broker": watched_broker.name, "vhost": vhost, "queue": "dead"}
+    preview = assistant.ask("replay_messages", **source)
+    assert "2 messages in Warren's archive" in preview
+    assert "confirm=" not in preview
+    code = extract_confirmation_code(assistant.ask("replay_messages", **source, from_archive=True))
+    assistant.ask("replay_messages", **source, from_archive=True, confirm=code)
+    run_job()
+    assert "waiting. 2 sent, still waiting in the queue" in assistant.ask("replays")
 
 
 @pytest.mark.usefixtures("worker")

@@ -120,7 +120,7 @@ class TargetConsumers:
         except UnreachableError:
             raise
         except BrokerError as error:
-            logger.info("Could not read the permissions of %s: %s", user, error.detail)
+            logger.debug("Could not read the permissions of %s: %s", user, error.detail)
             return None
         if row is None:
             return None
