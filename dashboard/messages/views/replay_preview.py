@@ -66,7 +66,7 @@ class ReplayPreview:
 
 @dataclass(frozen=True, slots=True)
 class RetryField:
-    """The question whether a queue's consumer retries. Unless it decides what is sent, it is among the options."""
+    """The question whether a queue's consumer retries. Once it has a saved answer, it is among the options."""
 
     queue: str
     field: str
@@ -85,7 +85,7 @@ def build_retry_field(rights: Rights, broker: Broker, question: RetryQuestion, f
         question.queue,
         field,
         form.retry_answers.get(question.queue, question.saved_answer),
-        is_prominent=question.is_held or f"prominent.{field}" in form.data,
+        is_prominent=question.is_held or question.is_unanswered or f"prominent.{field}" in form.data,
         is_held=question.is_held,
         permission_links=[(row.user, f"{edit_url}?{urlencode(msgspec.structs.asdict(row))}") for row in rows],
     )

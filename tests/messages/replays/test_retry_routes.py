@@ -163,7 +163,9 @@ def test_dialog_offers_the_permission_that_a_retry_needs(watched_broker, vhost, 
         form = Dialog(admin, unescape(re.search(r'href="([^"]*/access/edit[^"]*)"', dialog.html)[1])).fields
         permissions = {name: form[name] for name in ("configure", "write", "read")}
         shop.broker.api("PUT", f"permissions/{vhost}/{form['user']}", permissions)
-        open_replay_dialog(admin, watched_broker, vhost).submit(do="start")
+        dialog = open_replay_dialog(admin, watched_broker, vhost)
+        assert "may not write" not in dialog.submit(do="check").text
+        dialog.submit(do="start")
         run_job()
         wait_until_handled(results)
 
@@ -183,8 +185,8 @@ def test_unknown_permissions_keep_the_originals_until_an_answer(any_broker, vhos
     assert api.get(f"/replays/{job.pk}")["counts"]["safety_copies"] == 0
     assert api.status(f"/replays/{job.pk}/doesnt-retry", "POST", {"queue": "audit"}) == 409
 
-    page = open_job(admin, job).press("No, or its user may write there")
-    assert "Does the consumer" not in page.text
+    page = open_job(admin, job).press("It doesn’t retry, or may write there")
+    assert "may retry through" not in page.text
     copies = summarize_undo_copies(job.pk)
     assert (copies.count, copies.unanswered) == (len(BODIES), 0)
 
