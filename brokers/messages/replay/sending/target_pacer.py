@@ -27,8 +27,8 @@ from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.properties import get_text_property
 
 _HOW_TO_OVERRIDE: Final = (
-    "To send anyway, turn off “Keep pace with the consumers” (`--no-max-backlog`, or `max_backlog` null in the API), or "
-    "select “Disable protection” on a paused job."
+    "To send anyway, turn off “Keep pace with the consumers” (`--no-max-backlog`, or `max_backlog` null in the API), "
+    "or select “Disable protection” on a paused job."
 )
 # Consumers can leave, so a measurement doesn't last.
 _VALID_S: Final = 1.0

@@ -26,16 +26,8 @@ _FIRST_PEEK_INTERVAL_MS = 1000
 def check_targets(watch: Watch, meter: QueueMeter, was_read_by_warren: Callable[[str], bool]) -> None:
     """Find out whether the consumers have worked through the replayed messages. Raises BrokerError."""
     now_ms = clock.now_ms()
-    for name, target in watch.targets.items():
-        sample = meter.fetch_sample(name)
-        if sample is not None:
-            has_new_acks = sample.acks != target.ack_counter
-            if has_new_acks and not target.is_drained and was_read_by_warren(name):
-                watch.blind_spot = "Warren has since removed messages from the target queue, and those count as acks."
-            target.record_sample(sample, now_ms)
-            target.update_drained(sample, watch.failed + watch.suspected, watch.sent_ms, now_ms)
-        elif not target.is_drained:
-            target.is_drained, watch.blind_spot = True, "A target queue was deleted."
+    for name in watch.targets:
+        _check_target(watch, name, meter.fetch_sample(name), was_read_by_warren, now_ms)
     busy = [target for target in watch.targets.values() if not target.is_drained]
     if any(target.acks + watch.max_failures < target.sent for target in busy):
         # Late statistics can make a queue look empty for a moment.
@@ -57,6 +49,22 @@ def check_targets(watch: Watch, meter: QueueMeter, was_read_by_warren: Callable[
         is_past_delay = now_ms - watch.consumed_ms >= max(watch.retry_delay_ms, lag_ms)
         if is_past_delay and now_ms - watch.retried_ms >= STATS_LAG_MS:
             watch.drained_ms = now_ms
+
+
+def _check_target(
+    watch: Watch, name: str, sample: QueueSample | None, was_read_by_warren: Callable[[str], bool], now_ms: int
+) -> None:
+    target = watch.targets[name]
+    if sample is None:
+        if not target.is_drained:
+            target.is_drained = True
+            watch.blind_spot = "A target queue was deleted."
+        return
+    has_new_acks = sample.acks != target.ack_counter
+    if has_new_acks and not target.is_drained and was_read_by_warren(name):
+        watch.blind_spot = "Warren has since removed messages from the target queue, and those count as acks."
+    target.record_sample(sample, now_ms)
+    target.update_drained(sample, watch.failed + watch.suspected, watch.sent_ms, now_ms)
 
 
 def count_retrying_messages(watch: Watch, fetch_sample: Callable[[str], QueueSample | None]) -> bool:

@@ -60,6 +60,11 @@ class LedgerRow:
     tone: str
 
     @property
+    def has_route(self) -> bool:
+        """A message can be held back before it gets one."""
+        return bool(self.message.exchange or self.message.routing_key)
+
+    @property
     def attempt_number(self) -> str:
         """The number of times the message has been replayed, including this replay."""
         return formats.format_count(self.message.replays + 1)
