@@ -17,6 +17,7 @@ from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, format_timestamp
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import erase, put_back, replay_controls
+from dashboard.messages.actions.replay_request import DEFAULTS
 from dashboard.messages.api.message_schemas import Deleted, Previewed
 from dashboard.messages.api.new_replay_schemas import Paced
 from dashboard.messages.api.replay_schemas import ReplayItem, serialize_replay
@@ -78,7 +79,7 @@ def put_back_undo_copies(
     Requires the permission to replay. Each copy is used once, so a repeated call gets a 409.
     """
     original = get_replay_or_404(request, replay_id).job
-    max_backlog = (body or Paced()).max_backlog
+    max_backlog = body.max_backlog if body else DEFAULTS.max_backlog
     try:
         job = put_back.start_undo_put_back(
             get_api_actor(request), original, skips_returned=query.skip_returned, max_backlog=max_backlog
