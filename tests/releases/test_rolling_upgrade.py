@@ -167,7 +167,7 @@ def write_safety_copy(today: Program) -> None:
         channel.queue_declare("audit", durable=True)
         channel.queue_bind("audit", "orders", "created")
         channel.queue_unbind("orders", "orders", "created")
-        assert run_replay(today, first=1, to_original_exchange=True)["body"]["state"] == "done"
+        assert run_replay(today, first=1)["body"]["state"] == "done"
         channel.queue_bind("orders", "orders", "created")
         channel.queue_delete("audit")
     assert count_safety_copies(today) == 1
