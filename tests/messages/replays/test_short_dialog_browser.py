@@ -6,6 +6,7 @@ import pika
 import pytest
 from playwright.sync_api import expect
 
+from brokers.messages.replay.routing.choices import RETRIES, save_choice
 from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import run_job
 from tests.shell.test_accessibility_browser import find_axe_violations
@@ -78,7 +79,22 @@ def list_words(dialog):
     return [word for word in dialog.inner_text().split() if re.search(r"\w", word)]
 
 
-def test_republished_failures_need_at_most_50_words(page, shop, vhost, open_dialog):
+def test_unknown_retries_are_asked_about_once(page, shop, open_dialog):
+    republish_failures(shop, [1, 1])
+    dialog = open_dialog()
+    expect(dialog.get_by_text("Does the consumer of billing.charge retry")).to_be_visible()
+    dialog.get_by_label("No, or its user may write there").check()
+    expect(dialog.get_by_text("don’t expire until you answer")).to_have_count(0)
+    dialog.get_by_role("button", name="Replay 2 messages").click()
+    page.wait_for_url(re.compile(r"/replays/\d+"))
+    page.goto("about:blank")
+    run_job()
+    republish_failures(shop, [1])
+    expect(open_dialog().get_by_text("Does the consumer of billing.charge retry")).to_be_hidden()
+
+
+def test_republished_failures_need_at_most_50_words(page, shop, vhost, watched_broker, open_dialog):
+    save_choice(watched_broker.pk, vhost, "billing.charge", RETRIES, "no")
     republish_failures(shop, [1, 1, 1])
     page.set_viewport_size({"width": 360, "height": 640})
     dialog = open_dialog()
