@@ -1,14 +1,18 @@
 """A job's memory doesn't grow with the size of its backlog."""
 
 import random
+import time
 import tracemalloc
 
 import pika
 import pytest
 
 from brokers.messages.archive import archiving
+from brokers.messages.peek.streams import read_stream
 from brokers.messages.queues import facts
 from brokers.messages.replay.spec import Target
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.registry.connections import get_amqp_address
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -67,3 +71,25 @@ def test_large_messages_can_arrive_with_a_prefetch_for_small_ones(any_broker, vh
     numbers = [int(body.partition(b" ")[0]) for body in shop.bodies("work")]
     assert numbers == [*range(20), *range(30)]
     assert shop.count("dead") == 0
+
+
+def test_stream_is_read_a_few_messages_at_a_time(any_broker, vhost, shop):
+    shop.channel.queue_declare("log", durable=True, arguments={"x-queue-type": "stream"})
+    for body in iter_backlog(4_000_000):
+        shop.channel.basic_publish("", "log", body)
+    with connect(get_amqp_address(register_test_broker(any_broker), vhost), "Warren: peek") as connection:
+        tracemalloc.start()
+        try:
+            offsets = []
+            for offset, _ in read_stream(connection, b"log", 30, None, None, None):
+                if not offsets:
+                    # A slow reader lets the whole prefetch arrive.
+                    deadline = time.monotonic() + 3
+                    while time.monotonic() < deadline:
+                        connection.process_events(0.05)
+                offsets.append(offset)
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+    assert offsets == list(range(30))
+    assert peak < 100_000_000
