@@ -197,6 +197,11 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     assert "not routed to any queue" in dialog.submit(body=edited, queue="missing", remove_original=None).text
     assert dialog.submit(body=edited, remove_original=None).status == 302
     assert dialog.submit(body=edited).status == 302
+    if source == "archive":
+        # The message would expire in a queue that has no consumers, but not in the archive.
+        job = run_job()
+        assert "its messages expire after 10 min" in job.detail
+        admin.post(f"/replays/{job.pk}/steer", {"do": "resume", "unprotected": "on"})
     assert run_job().detail == "1 sent."
 
     delivered = shop.take("work")
