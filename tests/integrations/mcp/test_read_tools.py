@@ -167,7 +167,7 @@ def test_tools_can_group_failed_messages_and_list_replays(
     assert "nope" in assistant.refusal("failed_messages", broker="shop", vhost=vhost, queue="nope")
     assert assistant.ask("replays") == "No replays yet."
     job = replay(broker, vhost)
-    assert f"- {job.pk}, dead in {vhost}: done." in assistant.ask("replays")
+    assert f"- {job.pk}, dead in {vhost}: waiting. 3 sent, still waiting in the queue." in assistant.ask("replays")
     shop.close()
 
 

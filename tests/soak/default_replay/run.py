@@ -101,7 +101,7 @@ class Run:
             request["inbox"] = True
         self._job_id = self._warren.call_api("POST", "replays", json=request, seconds=0)["id"]
         stack.callback(self._warren.try_once, "POST", f"replays/{self._job_id}/cancel")
-        _poll(lambda: self._read_job_state() not in {"queued", "running"}, _JOB_S)
+        _poll(lambda: self._read_job_state() not in {"queued", "running"}, _JOB_S + self._scenario.count / 2)
         self._observed.state = self._read_job_state()
 
     def _has_statistics(self) -> bool:
