@@ -45,9 +45,12 @@ class Interfaces:
         return wait_for_latest_job()
 
     def replay_by_mcp(self):
+        """Return None if the preview says that nothing would be sent."""
         assistant = Assistant(create_token(self._api.user, "assistant", assistants_act=True)[0])
         source = {"broker": self._broker.name, "vhost": self._vhost, "queue": "dead"}
         preview = assistant.ask("replay_messages", **source)
+        if "would send no messages" in preview:
+            return None
         assistant.ask("replay_messages", **source, confirm=extract_confirmation_code(preview))
         return wait_for_latest_job()
 

@@ -95,7 +95,8 @@ def test_messages_stay_until_the_consumer_may_retry(shop, interfaces):
     shop.dead_letter(BODIES)
     add_subscriber(shop)
     with run_retrying_consumer(shop, write="^orders$") as results:
-        interfaces.replay_by_mcp()
+        assert interfaces.replay_by_mcp() is None
+        assert interfaces.replay_by_api().counts["held"] == len(BODIES)
         shop.wait("work", 0)
     assert results == {}
     shop.wait("dead", len(BODIES))
