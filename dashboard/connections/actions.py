@@ -13,7 +13,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
-from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
+from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions.operations import require_permission
 from dashboard.operations.queries.losses import count_messages_at_risk
@@ -21,7 +21,7 @@ from dashboard.operations.queries.losses import count_messages_at_risk
 _ENDED = "This connection is already closed."
 
 
-def close_client_connection(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent = NO_CONSENT) -> str:
+def close_client_connection(actor: Actor, broker: Broker, vhost: str, name: str, consent: Consent) -> str:
     """Close a client connection and return a status message.
 
     Raises:

@@ -27,7 +27,7 @@ from brokers.registry.selection import NameSelection
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
 from dashboard.accounts.models import AuditEntry
-from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.demo import captures
 from dashboard.demo.history import extend_history_to_first_poll
 from dashboard.demo.mail import start_mail_server
@@ -108,7 +108,7 @@ def _start_collecting(broker: Broker, _folder: Path) -> None:
 
 def _change_policy(broker: Broker, _folder: Path) -> None:
     values = {"vhost": SHOP, "name": CAPTURE_POLICY, "definition": {"delivery-limit": 10}}
-    operations.run(_LEO, broker, OPERATIONS["policy.set"], values, UNCHECKED)
+    operations.run(_LEO, broker, OPERATIONS["policy.set"], values, NO_CONSENT)
 
 
 def _deploy_faulty_version(broker: Broker, folder: Path) -> None:

@@ -14,7 +14,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts import undo_log
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
-from dashboard.common.confirmations.contract import UNCHECKED, ConfirmationRequiredError
+from dashboard.common.confirmations.contract import NO_CONSENT, ConfirmationRequiredError, Consent
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.undo import undo_audit_entry
 from tests.support.builders import make_user
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
 def test_undo_refuses_to_delete_a_newly_published_message(broker, vhost, amqp, kind):
     shop, queue = register_test_broker(broker), {"vhost": vhost, "name": "contents"}
     declared = {**queue, "arguments": {"x-queue-type": kind}}
-    done = operations.run(get_command_line_actor(), shop, OPERATIONS["queue.declare"], declared)
+    done = operations.run(get_command_line_actor(), shop, OPERATIONS["queue.declare"], declared, NO_CONSENT)
     channel = amqp.channel()
     channel.confirm_delivery()
     channel.basic_publish("", "contents", b"a payment")
@@ -39,29 +39,33 @@ def test_undo_refuses_to_delete_a_newly_published_message(broker, vhost, amqp, k
         == 1
     )
     with pytest.raises(ActionRefusedError, match="Up to 1 message will be deleted"):
-        undo_audit_entry(get_command_line_actor(), shop, done.entry_id, UNCHECKED)
+        undo_audit_entry(get_command_line_actor(), shop, done.entry_id, NO_CONSENT)
     assert channel.basic_get("contents")[2] == b"a payment"
 
 
 def test_undo_refuses_to_overwrite_a_later_change(broker, vhost):
     shop, policy = register_test_broker(broker), {"pattern": "^mails$", "definition": {"max-length": 5}}
     done = operations.run(
-        get_command_line_actor(), shop, OPERATIONS["policy.set"], {"vhost": vhost, "name": "limits", **policy}
+        get_command_line_actor(),
+        shop,
+        OPERATIONS["policy.set"],
+        {"vhost": vhost, "name": "limits", **policy},
+        NO_CONSENT,
     )
     broker.api("PUT", f"policies/{vhost}/limits", {**policy, "definition": {"max-length": 9}})
     with pytest.raises(ActionRefusedError, match="someone has changed limits in the meantime"):
-        undo_audit_entry(get_command_line_actor(), shop, done.entry_id)
+        undo_audit_entry(get_command_line_actor(), shop, done.entry_id, NO_CONSENT)
     assert broker.api("GET", f"policies/{vhost}/limits")["definition"] == {"max-length": 9}
 
 
 def test_undo_refuses_to_delete_exchange_with_new_bindings(broker, vhost):
     shop = register_test_broker(broker)
     done = operations.run(
-        get_command_line_actor(), shop, OPERATIONS["exchange.declare"], {"vhost": vhost, "name": "dlx"}
+        get_command_line_actor(), shop, OPERATIONS["exchange.declare"], {"vhost": vhost, "name": "dlx"}, NO_CONSENT
     )
     broker.api("POST", f"bindings/{vhost}/e/dlx/e/amq.fanout", {})
     with pytest.raises(ActionRefusedError, match="has new bindings"):
-        undo_audit_entry(get_command_line_actor(), shop, done.entry_id)
+        undo_audit_entry(get_command_line_actor(), shop, done.entry_id, NO_CONSENT)
 
 
 def test_form_reports_a_conflict_with_a_concurrent_edit(any_broker, vhost):
@@ -87,10 +91,10 @@ def test_undo_restores_the_original_queue_type(broker, vhost, amqp):
     shop = register_test_broker(broker)
     amqp.channel().queue_declare("mails", durable=True)
     done = operations.run(
-        get_command_line_actor(), shop, OPERATIONS["queue.delete"], {"vhost": vhost, "name": "mails"}, UNCHECKED
+        get_command_line_actor(), shop, OPERATIONS["queue.delete"], {"vhost": vhost, "name": "mails"}, NO_CONSENT
     )
     broker.api("PUT", f"vhosts/{vhost}", {"default_queue_type": "quorum"})
-    undo_audit_entry(get_command_line_actor(), shop, done.entry_id)
+    undo_audit_entry(get_command_line_actor(), shop, done.entry_id, NO_CONSENT)
     assert broker.api("GET", f"queues/{vhost}/mails?disable_stats=true")["type"] == "classic"
 
 
@@ -125,9 +129,9 @@ def test_operation_from_an_earlier_release_can_be_undone(any_broker, vhost):
     entry = AuditEntry.objects.create(action="policy.set", broker=shop, vhost=vhost, intent=intent, outcome="done")
     any_broker.api("PUT", path, {"pattern": "^a", "priority": 3, "definition": {"expires": 9}})
     with pytest.raises(ActionRefusedError, match="someone has changed this object"):
-        undo_audit_entry(get_command_line_actor(), shop, entry.pk)
+        undo_audit_entry(get_command_line_actor(), shop, entry.pk, NO_CONSENT)
     any_broker.api("PUT", path, {"pattern": "^a", "priority": 2, "definition": {"expires": 9}})
-    undo_audit_entry(get_command_line_actor(), shop, entry.pk)
+    undo_audit_entry(get_command_line_actor(), shop, entry.pk, NO_CONSENT)
     assert any_broker.api("GET", path)["priority"] == 1
 
 
@@ -137,7 +141,11 @@ def test_undo_data_is_stored_encrypted(any_broker, vhost, settings):
     try:
         setter = OPERATIONS["global_parameter.set"]
         done = operations.run(
-            get_command_line_actor(), shop, setter, {"name": name, "value": "amqps://far?password=NEW-PASSPHRASE"}
+            get_command_line_actor(),
+            shop,
+            setter,
+            {"name": name, "value": "amqps://far?password=NEW-PASSPHRASE"},
+            NO_CONSENT,
         )
         assert "PASSPHRASE" not in str([*AuditEntry.objects.values(), *AuditStep.objects.values()])
         new_key = Fernet.generate_key().decode()
@@ -145,7 +153,7 @@ def test_undo_data_is_stored_encrypted(any_broker, vhost, settings):
         call_command("rotate_keys", stdout=io.StringIO())
         settings.WARREN_SECRET_KEYS = [new_key]
         shop.refresh_from_db()
-        undo_audit_entry(get_command_line_actor(), shop, done.entry_id)
+        undo_audit_entry(get_command_line_actor(), shop, done.entry_id, NO_CONSENT)
         assert any_broker.api("GET", f"global-parameters/{name}")["value"].endswith("KEY-PASSPHRASE")
     finally:
         any_broker.api("DELETE", f"global-parameters/{name}")
@@ -157,17 +165,17 @@ def test_undo_data_is_stored_encrypted(any_broker, vhost, settings):
 def test_undo_asks_before_deleting_newer_objects(any_broker, vhost):
     shop, user = register_test_broker(any_broker), f"user-{vhost}"
     queue = operations.run(
-        get_command_line_actor(), shop, OPERATIONS["queue.declare"], {"vhost": vhost, "name": "mails"}
+        get_command_line_actor(), shop, OPERATIONS["queue.declare"], {"vhost": vhost, "name": "mails"}, NO_CONSENT
     )
     any_broker.api("PUT", f"exchanges/{vhost}/orders", {"type": "topic", "auto_delete": True})
     any_broker.api("POST", f"bindings/{vhost}/e/orders/q/mails", {})
-    created = operations.run(get_command_line_actor(), shop, OPERATIONS["user.set"], {"name": user})
+    created = operations.run(get_command_line_actor(), shop, OPERATIONS["user.set"], {"name": user}, NO_CONSENT)
     try:
         any_broker.api("PUT", f"permissions/{vhost}/{user}", {"configure": "", "write": "", "read": ""})
         notes = []
         for done in (queue, created):
             with pytest.raises(ConfirmationRequiredError) as asked:
-                undo_audit_entry(get_command_line_actor(), shop, done.entry_id)
+                undo_audit_entry(get_command_line_actor(), shop, done.entry_id, Consent(typed=""))
             notes += asked.value.preview.notes[1:]
     finally:
         any_broker.delete_user(user)

@@ -156,6 +156,6 @@ def test_killed_job_can_be_fully_undone(any_broker, vhost, amqp, operation, monk
         assert [channel.basic_get(name)[2] for name in names] == [b"new", b"new", None]
     else:
         assert run_job_inline(job).detail == "Deleted 3 queues. This deleted 3 messages."
-        restoring = undo_audit_entry(get_command_line_actor(), broker, job.audit_id)
+        restoring = undo_audit_entry(get_command_line_actor(), broker, job.audit_id, NO_CONSENT)
         assert run_job_inline(restoring).detail == "Restored 3 queues. Their 3 messages were not restored."
         assert sorted(queue["name"] for queue in any_broker.api("GET", f"queues/{vhost}")) == names

@@ -13,7 +13,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.timeline.models import ObservedChange
 from brokers.timeline.recorder import record_changes
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.queries import TimelineTarget, read_timeline
@@ -37,7 +37,9 @@ def test_changes_inside_and_outside_warren_are_recorded_once(broker, vhost, amqp
     policy = {"pattern": "^orders$", "definition": {"max-length": 20}}
 
     def run_operation(action, **values):
-        return operations.run(get_command_line_actor(), shop, OPERATIONS[action], {"vhost": vhost, **values}, UNCHECKED)
+        return operations.run(
+            get_command_line_actor(), shop, OPERATIONS[action], {"vhost": vhost, **values}, NO_CONSENT
+        )
 
     for name in ("orders", "mails"):
         channel.queue_declare(name, durable=True)
@@ -65,7 +67,7 @@ def test_changes_inside_and_outside_warren_are_recorded_once(broker, vhost, amqp
         in preview_undo(get_command_line_actor(), shop, changed.entry_id).notes
     )
     # Someone reverts Warren's undo before the next definitions fetch, which then sees no difference.
-    undo_audit_entry(get_command_line_actor(), shop, changed.entry_id, UNCHECKED)
+    undo_audit_entry(get_command_line_actor(), shop, changed.entry_id, NO_CONSENT)
     broker.api("PUT", f"policies/{vhost}/limits", {**policy, "definition": {"max-length": 10}})
     run_operation("exchange.delete", name="events")
     read(shop)

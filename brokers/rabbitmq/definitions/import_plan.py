@@ -13,9 +13,12 @@ from typing import Any, Final
 
 from brokers.rabbitmq.definitions.comparison import Difference, Status
 from brokers.rabbitmq.definitions.sections import (
+    BINDINGS,
+    EXCHANGES,
     PARAMETERS,
     PERMISSIONS,
     POLICIES,
+    QUEUES,
     SECTIONS,
     TOPIC_PERMISSIONS,
     USERS,
@@ -28,6 +31,7 @@ from brokers.rabbitmq.operations.operation import Read, Step
 
 # Records per call. Creating a vhost or starting a shovel takes much longer than the rest.
 _CHUNK_SIZES: Final = {VHOSTS: 20, PARAMETERS: 50}
+_DECLARATIONS: Final = {QUEUES: "queue.declare", EXCHANGES: "exchange.declare", BINDINGS: "binding.add"}
 _CHUNK_SIZE: Final = 500
 # Well below RabbitMQ's default limit for a request body.
 _CHUNK_BYTES: Final = 2_000_000
@@ -62,9 +66,15 @@ def plan_import(differences: Sequence[Difference]) -> list[Batch]:
     before its queue.
     """
     writes = [difference for difference in differences if difference.record is not None]
+    routes = _find_dead_letter_routes(writes)
+    early = {route.key for route in routes}
+    writes = [write for write in writes if write.key not in early] if early else writes
     batches: list[Batch] = []
     for section in SECTIONS.values():
         if section is POLICIES:
+            # A queue would drop its dead letters until the new dead-letter exchange is bound.
+            for part in (QUEUES, BINDINGS):
+                batches += _split_into_batches([route for route in routes if route.section is part])
             # Set the highest priority first, so that no policy applies to a queue only temporarily.
             policies = sorted(filter(_is_policy, writes), key=lambda policy: -_get_priority(policy.object_definition))
             batches += [
@@ -90,6 +100,24 @@ def plan_import(differences: Sequence[Difference]) -> list[Batch]:
     ]
 
 
+def list_import_steps(differences: Sequence[Difference]) -> list[Step]:
+    """Return the operations that an import amounts to, for predicting what it would destroy."""
+    steps = []
+    for batch in plan_import(differences):
+        if batch.step is None:
+            steps += filter(None, (convert_to_step(one.section, one.object_definition) for one in batch.differences))
+        else:
+            steps.append(batch.step)
+    return steps
+
+
+def convert_to_step(section: Section, record: Record) -> Step | None:
+    """Return the operation that equals importing a normalized record, or None if the record can't affect messages."""
+    if section in _DECLARATIONS:
+        return Step(_DECLARATIONS[section], record)
+    return _build_create_or_update_operation(section, record) if section in (POLICIES, PARAMETERS) else None
+
+
 def plan_user_restore(read: Read, user: Record) -> list[Step]:
     """Return the operations that would undo deleting a user, including restoring the user's permissions."""
     steps = [_build_create_or_update_operation(USERS, user)]
@@ -112,6 +140,26 @@ def describe_what_undo_restores(differences: Sequence[Difference]) -> str:
     ):
         details.append("Limits added to an existing user are not removed.")
     return " ".join(details)
+
+
+def _find_dead_letter_routes(writes: Sequence[Difference]) -> list[Difference]:
+    """Return the bindings of the dead-letter exchanges that the imported policies name, and those bindings' queues."""
+    exchanges = {
+        (write.vhost, exchange)
+        for write in writes
+        if write.section is POLICIES
+        and isinstance(exchange := write.object_definition["definition"].get("dead-letter-exchange"), str)
+    }
+    bindings = [
+        write
+        for write in writes
+        if write.section is BINDINGS and (write.vhost, write.object_definition["source"]) in exchanges
+    ]
+    bound = {(binding.vhost, binding.object_definition["destination"]) for binding in bindings}
+    queues = [
+        write for write in writes if write.section is QUEUES and (write.vhost, write.object_definition["name"]) in bound
+    ]
+    return queues + bindings
 
 
 def _split_into_batches(differences: Sequence[Difference]) -> Iterator[Batch]:

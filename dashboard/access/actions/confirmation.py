@@ -86,6 +86,7 @@ def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, pati
         ),
         undo="Undo does not restore queues or messages." if losses else "",
         always=bool(typed),
+        is_explicit=True,
     )
 
 

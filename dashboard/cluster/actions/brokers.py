@@ -191,7 +191,7 @@ def remove_broker(actor: Actor, broker: Broker, consent: Consent) -> None:
     intent = {"address": broker.management_url}
     with act(actor, "broker.remove", needs=Role.ADMINISTRATOR, subject=broker.name, intent=intent) as done:
         preview = _preview_deleted_data(broker)
-        if preview.always and not (consent.token or consent.unchecked):
+        if preview.always and not consent.token:
             # An expected number of messages doesn't cover the reviews, which the first note describes.
             raise ConfirmationRequiredError(preview, preview.notes[0])
         allowance = require_confirmation(actor, preview, consent)

@@ -17,7 +17,7 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.rabbitmq.definitions.comparison import Comparison, Difference, Status
-from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores, plan_import
+from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores, list_import_steps
 from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS, VHOSTS
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
@@ -37,8 +37,9 @@ from dashboard.common.confirmations.contract import Consent, require_confirmatio
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions.steps import StepRunner
 from dashboard.operations.queries.effects import describe_default_queue_type_changes
-from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.losses import find_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.route_losses import describe_missing_dead_letter_exchanges
 from dashboard.operations.queries.side_effects import find_side_effects
 
 KIND: Final = "definitions.import"
@@ -75,8 +76,8 @@ def preview_import(actor: Actor, broker: Broker, vhost: str, differences: Sequen
 
 def _build_preview(actor: Actor, counter: QueueCounter, vhost: str, differences: Sequence[Difference]) -> Preview:
     broker = counter.broker
-    steps = [batch.step for batch in plan_import(differences) if batch.step is not None]
-    losses, effects = count_messages_lost_by_steps(counter, steps), find_side_effects(counter.calls, steps)
+    steps = list_import_steps(differences)
+    losses, effects = find_losses(counter, steps), find_side_effects(counter.calls, steps)
     deletions = sum(difference.status is Status.EXTRA for difference in differences)
     deleted = (f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
     warnings = describe_default_queue_type_changes(counter.calls, _list_vhost_changes(differences))
@@ -86,7 +87,11 @@ def _build_preview(actor: Actor, counter: QueueCounter, vhost: str, differences:
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {format_change_count(len(differences))}",
         losses=losses,
-        notes=(*(deleted if deletions else ()), *warnings),
+        notes=(
+            *(deleted if deletions else ()),
+            *warnings,
+            *describe_missing_dead_letter_exchanges(counter.calls, steps),
+        ),
         undo=describe_what_undo_restores(differences) + effects.describe_unrestorable_objects(),
         # A warning must not stop a script.
         always=bool(deletions or (warnings and actor.via is ActionSource.PAGE)),

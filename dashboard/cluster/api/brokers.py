@@ -133,7 +133,7 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
         )
         raise ProblemError(422, f"{detail} Nothing was removed.", {"name": detail})
     try:
-        acting.remove_broker(user, broker, query.to_consent(required=True))
+        acting.remove_broker(user, broker, query.to_consent())
     except ConfirmationRequiredError as error:
         count = error.preview.known_message_count
         hint = (

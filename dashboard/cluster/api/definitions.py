@@ -102,7 +102,7 @@ def import_definitions(
             caller, importing.preview_import(caller, broker, query.vhost, selected)
         )
         return Status(HTTPStatus.OK, response)
-    outcome = importing.start_import(caller, broker, query.vhost, selected, query.to_consent(required=True))
+    outcome = importing.start_import(caller, broker, query.vhost, selected, query.to_consent())
     response.result = ImportStatus.from_outcome(outcome)
     return Status(HTTPStatus.ACCEPTED if isinstance(outcome, Job) else HTTPStatus.OK, response)
 

@@ -10,5 +10,8 @@ Allowance, which holds the counts that the user agreed to:
         allowance.check(count(broker))  # if time has passed, such as in a job
         ...
 
+Every interface has the same rule: messages that the request doesn't name (`Loss.is_side_effect`) need consent.
+`dashboard.operations.queries.losses` finds them for operations, and `publish_losses` for a publish.
+
 Pages use `dashboard.common.confirmations.views`, and the REST API uses `dashboard.common.confirmations.api`.
 """

@@ -24,7 +24,8 @@ class Allowance(msgspec.Struct):
 
     - `limits`: the maximum (messages, consumers) for each queue. None means no limit.
     - `spare`: how many messages may be lost beyond those limits, in total over all queues.
-    - `unlimited`: if true, no limits apply.
+    - `unlimited`: whether any number of the messages that the request names may be deleted. This never covers side
+      effects, or the queues in `limits`.
     """
 
     limits: dict[str, tuple[int | None, int | None]] = {}
@@ -46,8 +47,6 @@ class Allowance(msgspec.Struct):
 
     def to_audit_log_details(self) -> dict[str, Any]:
         """Return the total number of messages that the user agreed to delete, as a dict for the audit log."""
-        if self.unlimited:
-            return {"confirmed_messages": "any number"}
         counts = [messages for messages, _ in self.limits.values()]
         total = "unknown" if None in counts else sum(filter(None, counts)) + self.spare
         return {"confirmed_messages": total} if counts else {}
@@ -60,13 +59,17 @@ class Allowance(msgspec.Struct):
     def get_confirmed_message_count(self, loss: Loss) -> int | None:
         """Return how many messages may be deleted from the queue in `loss`, or None if there is no limit."""
         messages, _ = self.limits.get(loss.key, (0, 0))
-        return None if self.unlimited or messages is None else messages + self.spare
+        return None if self._is_unlimited(loss) or messages is None else messages + self.spare
 
     def check_losses_within_limits(self, losses: Iterable[Loss]) -> None:
         """Raise MoreThanConfirmedError if an action would destroy more than the user confirmed."""
-        if self.unlimited:
-            return
         for loss in losses:
+            # The user agreed to remove the route, however many messages its queue holds by now.
+            is_confirmed_route = loss.is_route and loss.key in self.limits
+            if is_confirmed_route or self._is_unlimited(loss):
+                continue
+            if loss.is_route:
+                raise MoreThanConfirmedError(f"“{loss.name}” would now lose its dead-letter route too.")
             messages, consumers = self.limits.get(loss.key, (0, 0))
             if messages is not None and (loss.messages is None or loss.messages > messages + self.spare):
                 raise MoreThanConfirmedError(
@@ -78,3 +81,6 @@ class Allowance(msgspec.Struct):
             if messages is not None and loss.messages is not None and loss.messages > messages:
                 self.spare -= loss.messages - messages
                 self.limits[loss.key] = (loss.messages, consumers)
+
+    def _is_unlimited(self, loss: Loss) -> bool:
+        return self.unlimited and not loss.is_side_effect and loss.key not in self.limits

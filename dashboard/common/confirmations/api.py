@@ -8,7 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from dashboard.accounts.audit import Actor
-from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
 from dashboard.common.confirmations.preview import Preview
 from dashboard.core.api.quantities import accept_text
 from dashboard.core.api.schemas import StrictSchema
@@ -23,7 +23,8 @@ class Confirmable(StrictSchema):
         ge=0,
         description=(
             "The maximum number of messages to delete. If the call would delete more, or an unknown number, it "
-            "changes nothing and returns 409."
+            "changes nothing and returns 409. A call that would delete messages as a side effect, or remove a "
+            "dead-letter route, needs this or `confirmation`."
         ),
     )
     confirmation: str = Field(
@@ -34,22 +35,26 @@ class Confirmable(StrictSchema):
         "and limits the call to the counts of that preview.",
     )
 
-    def to_consent(self, *, required: bool = False) -> Consent:
-        """Return the request's confirmation fields as a `Consent`.
-
-        If `required` is true, messages can be deleted only if the client sent `expected_messages` or `confirmation`.
-        """
-        return Consent(self.confirmation, expected_messages=self.expected_messages, unchecked=not required)
+    def to_consent(self) -> Consent:
+        return Consent(self.confirmation, expected_messages=self.expected_messages)
 
 
 CONFIRMATION_FIELDS: Final = frozenset(Confirmable.model_fields)
+
+
+def describe_required_confirmation(error: ConfirmationRequiredError) -> str:
+    """Return what an API call would have destroyed, and how to confirm it."""
+    how = "send the request with `dry_run`, and then with the `confirmation` that the dry run returns."
+    if count := error.preview.lost_message_count:
+        how = f"set `expected_messages` to {count}. Or {how}"
+    return error.describe(f"To proceed, {how}")
 
 
 class LossOut(Schema):
     """The messages that a call would delete from one queue or archive."""
 
     vhost: str = Field(description="The vhost.")
-    kind: str = Field(description="What holds the messages, such as `queue`.")
+    kind: str = Field(description="What holds the messages, such as `queue`, or `dead-letter route`.")
     name: str = Field(description="The object's name.")
     messages: int | None = Field(description="The maximum number of messages that would be deleted. Null if unknown.")
     consumers: int | None = Field(description="The number of consumers that would be canceled. Null if unknown.")

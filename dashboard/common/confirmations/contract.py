@@ -28,23 +28,20 @@ class Consent:
     - `typed`: the text that the user typed in the confirmation dialog, or None if there was no dialog.
     - `include_new`: whether messages that arrived after the preview may also be destroyed.
     - `expected_messages`: the maximum number of messages that may be destroyed.
-    - `unchecked`: whether to proceed without a confirmation, for compatibility with older API clients and scripts.
     """
 
     token: str = ""
     typed: str | None = None
     include_new: bool = False
     expected_messages: int | None = None
-    unchecked: bool = False
 
     @property
     def requires_message_count(self) -> bool:
-        """Whether messages must be counted before the action runs."""
-        return not self.unchecked or bool(self.token) or self.expected_messages is not None
+        """Whether even the messages that the request names must be counted before the action runs."""
+        return bool(self.token) or self.typed is not None or self.expected_messages is not None
 
 
 NO_CONSENT: Final = Consent()
-UNCHECKED: Final = Consent(unchecked=True)
 
 
 class ConfirmationRequiredError(ActionRefusedError):
@@ -59,6 +56,10 @@ class ConfirmationRequiredError(ActionRefusedError):
         self.preview = preview
         self.reason = reason
         self.has_grown = has_grown
+
+    def describe(self, how_to_proceed: str) -> str:
+        """Return the error message with the affected queues, for an interface that has no dialog."""
+        return " ".join(filter(None, (str(self), self.preview.describe_losses(), how_to_proceed)))
 
 
 def issue_confirmation_token(actor: Actor, preview: Preview) -> str:
@@ -79,7 +80,7 @@ def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Al
     """Check that a destructive action was confirmed, and return the limits on what it may destroy.
 
     Raises ConfirmationRequiredError if the confirmation is missing or invalid, for example because its token was
-    already used.
+    already used. Outside a dialog, an explicit request needs a confirmation only for its side effects.
 
     The limits are based on the message counts in `preview`. If those counts may be outdated, the caller must count
     again and check the result against the limits.
@@ -87,6 +88,8 @@ def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Al
     expected, total = consent.expected_messages, preview.lost_message_count
     if expected is not None and (total is None or total > expected):
         reason = f"This would delete {format_message_count(total)}, but at most {expected:,} were expected."
+        if preview.lost_routes:
+            reason = f"{preview.summary} That is more than the {format_message_count(expected)} expected."
         raise ConfirmationRequiredError(preview, reason, has_grown=True)
     if consent.token:
         return _redeem_confirmation_token(actor, preview, consent)
@@ -94,8 +97,10 @@ def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Al
         # A count says nothing about consumers.
         limits = {loss.key: (loss.messages, None) for loss in preview.losses}
         return Allowance(dict(limits), spare=expected - preview.known_message_count)
-    if consent.unchecked:
-        return Allowance(unlimited=True)
+    if preview.is_explicit and consent.typed is None:
+        side_effects = [loss for loss in preview.losses if loss.is_side_effect]
+        if not any(loss.is_harmful for loss in side_effects):
+            return Allowance(Allowance.from_losses(side_effects).limits, unlimited=True)
     if preview.needs_confirmation:
         raise ConfirmationRequiredError(preview)
     return Allowance.from_losses(preview.losses)

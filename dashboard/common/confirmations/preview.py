@@ -5,14 +5,17 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
-from brokers.core.units.plurals import format_message_count
+from brokers.core.units.plurals import format_count_with_noun, format_message_count
 from brokers.registry.models import Broker
 
 _LISTED: Final = 12
+_LISTED_IN_ERRORS: Final = 3
+# The kind of loss that deletes nothing at once: the queue drops the messages that it would have dead-lettered.
+DEAD_LETTER_ROUTE: Final = "dead-letter route"
 
 
 class DestructiveAction(StrEnum):
@@ -49,6 +52,16 @@ class Loss:
     kind: str = "queue"
     # The action itself deletes nothing, but exposes the messages to a delivery limit.
     is_at_next_requeue: bool = False
+    # The request doesn't name these messages, so every interface needs a confirmation.
+    is_side_effect: bool = False
+
+    @property
+    def is_route(self) -> bool:
+        return self.kind == DEAD_LETTER_ROUTE
+
+    @property
+    def is_harmful(self) -> bool:
+        return self.is_route or self.messages != 0 or self.consumers != 0
 
     @property
     def key(self) -> str:
@@ -69,6 +82,7 @@ class Preview:
     - `vhost`: the vhost's name, if the action affects only one.
     - `warning`: how the action affects messages that the user did not select.
     - `leftovers`: the objects that stay on the broker. Pages collapse them, so that the losses remain in view.
+    - `is_explicit`: whether the request names what it deletes, so that a script needs to confirm only side effects.
     """
 
     kind: DestructiveAction
@@ -83,6 +97,7 @@ class Preview:
     vhost: str = ""
     warning: str = ""
     leftovers: tuple[str, ...] = ()
+    is_explicit: bool = False
 
     @property
     def lost_message_count(self) -> int | None:
@@ -91,12 +106,19 @@ class Preview:
 
     @property
     def known_message_count(self) -> int:
-        """The number of messages that the action would destroy, ignoring queues whose count is unknown."""
-        return sum(loss.messages or 0 for loss in self.losses)
+        """The number of messages that the action would destroy, ignoring queues whose count is unknown.
+
+        A removed dead-letter route counts as at least one message, so that expecting no loss never confirms it.
+        """
+        return sum(loss.messages or int(loss.is_route) for loss in self.losses)
+
+    @property
+    def lost_routes(self) -> list[Loss]:
+        return [loss for loss in self.losses if loss.is_route]
 
     @property
     def needs_confirmation(self) -> bool:
-        return self.always or any(loss.messages != 0 or loss.consumers != 0 for loss in self.losses)
+        return self.always or any(loss.is_harmful for loss in self.losses)
 
     @property
     def is_at_next_requeue(self) -> bool:
@@ -117,7 +139,28 @@ class Preview:
 
     @property
     def summary(self) -> str:
-        """A sentence that states how many messages will be deleted, and on which broker."""
+        """Text that states how many messages will be deleted or lose their dead-letter route, and on which broker."""
+        if not (routes := self.lost_routes):
+            return self._describe_deletions()
+        others = replace(self, losses=tuple(loss for loss in self.losses if not loss.is_route))
+        deletions = "" if others.lost_message_count == 0 else f"{others.summary} "
+        return (
+            f"{deletions}{format_count_with_noun(len(routes), 'queue')} on {self.broker_names} will lose a "
+            "dead-letter route, and drop rejected and expired messages."
+        )
+
+    def describe_losses(self) -> str:
+        """Return text that names the queues with the largest losses, and the cause of each."""
+        harmful = sort_by_message_count(loss for loss in self.losses if loss.is_harmful)
+        named = [
+            f"“{loss.name}”: {loss.detail or f'{format_message_count(loss.messages)}.'}"
+            for loss in harmful[:_LISTED_IN_ERRORS]
+        ]
+        if len(harmful) > len(named):
+            named.append(f"And {len(harmful) - len(named):,} more.")
+        return " ".join(named)
+
+    def _describe_deletions(self) -> str:
         where = f" on {self.broker_names}" if self.brokers else ""
         if self.brokers and {loss.kind for loss in self.losses} == {"archive"}:
             where = f" from Warren’s archive of {self.broker_names}"

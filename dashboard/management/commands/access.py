@@ -119,7 +119,7 @@ class _LocalTransport:
         applied = apply_plan(
             get_command_line_actor(),
             _load_plan(plan["id"]),
-            Consent(expected_messages=self.options.expected_messages, unchecked=True),
+            Consent(expected_messages=self.options.expected_messages),
             in_background=False,
             close_connections=self.options.close_connections,
         )

@@ -56,7 +56,7 @@ class Command(LocalFlowCommand):
         }
 
     def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
-        (broker, request), consent = _build_request(options, fields), Consent(options.confirmation, unchecked=True)
+        (broker, request), consent = _build_request(options, fields), Consent(options.confirmation)
         access = authorize_replay(get_command_line_actor(), broker, request, "start")
         try:
             job = start_audited_replay(access, request, consent=consent)

@@ -184,6 +184,8 @@ def _build_preview(broker: Broker, selection: ArchiveSelection, count: int, undo
         typed=selection.queue,
         notes=selection.notes,
         undo=undo.value,
+        # Safety copies may be the only copies of messages that were never processed.
+        is_explicit=not selection.is_copies,
     )
 
 

@@ -23,6 +23,7 @@ from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Permission, Role
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.limit_policy import apply_limit_policy
 from dashboard.messages.actions.put_back import start_put_back
@@ -195,7 +196,7 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *
     place = {"broker": broker, "vhost": queue.vhost, "queue": queue.name}
     with _audit_queue(actor, "collecting.start", broker, queue.key, Permission.PEEK) as done:
         if queue.collect.sets_policy:
-            apply_limit_policy(actor, broker, *queue.key)
+            apply_limit_policy(actor, broker, *queue.key, NO_CONSENT)
         due_now = {"attempted_ms": 0, "interruptions": 0, **NO_OBSTACLE._asdict()}
         readers = queue.readers.build_row_values(is_accepted=is_accepted) if queue.readers else {}
         values = {"rule": rule, "limits": queue.limits, **due_now, **readers}
@@ -213,7 +214,7 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *
 def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:
     """Save the verdict, so that pages show it before the first attempt."""
     if queue.scan.sets_policy:
-        apply_limit_policy(actor, rule.broker, *queue.key)
+        apply_limit_policy(actor, rule.broker, *queue.key, NO_CONSENT)
     obstacle = queue.scan.obstacle or NO_OBSTACLE
     values = {"attempted_ms": 0, "fingerprint": "", "has_qualified": not obstacle.reason, **obstacle._asdict()}
     rule.broker.auto_scan_queues.update_or_create(defaults=values, vhost=queue.vhost, queue=queue.name)

@@ -19,7 +19,7 @@ from brokers.rabbitmq.policies.copies import build_limit_policy_name, get_copied
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, audit_policy_copy
 from dashboard.accounts.guards import require_vhost_access
-from dashboard.common.confirmations.contract import NO_CONSENT, Consent
+from dashboard.common.confirmations.contract import Consent
 from dashboard.common.failures import convert_broker_errors
 from dashboard.operations.actions import operations
 
@@ -40,7 +40,7 @@ def require_policy_permission(actor: Actor, broker: Broker, vhost: str, queue: s
 
 
 def apply_limit_policy(
-    actor: Actor, broker: Broker, vhost: str, queue: str, consent: Consent = NO_CONSENT
+    actor: Actor, broker: Broker, vhost: str, queue: str, consent: Consent
 ) -> operations.OperationResult:
     """Create or update the policy, with the permission, audit entry and undo of any other policy.
 

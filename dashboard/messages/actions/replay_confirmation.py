@@ -78,8 +78,6 @@ def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent
 
     Raises ConfirmationRequiredError and ActionRefusedError.
     """
-    if request.away == "nowhere":
-        consent = replace(consent, unchecked=False)
     allowance = require_confirmation(actor, _build_base_preview(broker, request), consent)
     limits = (
         request.first,
@@ -142,6 +140,7 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
         else (),
         undo=(UndoOffer.AVAILABLE if spec.keeps_undo else UndoOffer.SKIPPED).value,
         warning="" if spec.from_archive else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
+        is_explicit=True,
     )
 
 
@@ -156,6 +155,7 @@ def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
         f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
         typed=request.queue if deletes else "",
         always=True,
+        is_explicit=not deletes,
     )
 
 

@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act, record_refusal
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Permission
-from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
+from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
 from dashboard.messages.actions.replay_confirmation import preview_marking_messages_as_delivered
 from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND
@@ -72,7 +72,7 @@ def _require_ended_replay(job: Job) -> Broker:
 
 
 def resolve_unconfirmed_messages(
-    actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool, consent: Consent = UNCHECKED
+    actor: Actor, job: Job, lines: Sequence[tuple[int, int]] | None, *, again: bool, consent: Consent
 ) -> Job:
     """Start a job to handle the messages that a replay published but that the broker never confirmed.
 

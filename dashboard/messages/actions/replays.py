@@ -37,7 +37,7 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, A
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
-from dashboard.common.confirmations.contract import UNCHECKED, Consent
+from dashboard.common.confirmations.contract import Consent
 from dashboard.messages.actions.replay_authorization import Attempt, ReplayAccess, describe_attempt
 from dashboard.messages.actions.replay_choices import save_retry_answers
 from dashboard.messages.actions.replay_confirmation import can_replay_overflow_target_queue, confirm_replay
@@ -169,8 +169,8 @@ def _add_damaged(report: DryRun, request: ReplayRequest, count: int) -> DryRun:
 def start_audited_replay(
     access: ReplayAccess,
     request: ReplayRequest,
+    consent: Consent,
     summary: DryRunSummary | None = None,
-    consent: Consent = UNCHECKED,
 ) -> Job:
     """Start a replay job.
 

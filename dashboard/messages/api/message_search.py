@@ -115,7 +115,7 @@ def erase_message(request: HttpRequest, broker_id: int, body: ResultErasure) -> 
     erasure = MessageErasure(actor, get_broker_or_404(actor.rights, broker_id), body.vhost, body.queue, body.digest)
     if body.dry_run:
         return Previewed(preview=PreviewOut.from_preview(actor, erasure.preview()))
-    return Deleted(deleted=erasure.run(body.to_consent(required=True)))
+    return Deleted(deleted=erasure.run(body.to_consent()))
 
 
 @retry_if_rescanned

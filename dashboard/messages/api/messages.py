@@ -273,7 +273,7 @@ def delete_archived_messages(
         if not body.keep_undo:
             preview = replace(preview, undo=UndoOffer.SKIPPED.value)
         return shapes.Previewed(preview=PreviewOut.from_preview(user, preview))
-    consent = body.to_consent(required=body.safety_copies)
+    consent = body.to_consent()
     deletion = archive.delete_archived_messages(user, broker, selection, consent, keep_undo=body.keep_undo)
     return shapes.Discarded(deleted=deletion.count, replay_id=deletion.job_id)
 

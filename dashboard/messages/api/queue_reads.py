@@ -106,7 +106,7 @@ def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: st
         answer["preview"] = PreviewOut.from_preview(actor, preview_operation(actor, broker, SET_POLICY, plan.values))
     if body.dry_run or plan.state in {LimitPolicyState.APPLIED, LimitPolicyState.NOT_NEEDED}:
         return answer
-    result = apply_limit_policy(actor, broker, place, queue, body.to_consent(required=True))
+    result = apply_limit_policy(actor, broker, place, queue, body.to_consent())
     saved = LimitPolicyPlan(LimitPolicyState.APPLIED, result.detail, copied=plan.copied)
     return _serialize_plan(saved) | {"entry": result.entry_id}
 

@@ -86,7 +86,7 @@ def change_storage(request: HttpRequest, body: MessageStorageChange) -> MessageS
         changes["is_undo_enabled"] = changes.pop("undo_enabled")
     if body.dry_run:
         return Previewed(preview=PreviewOut.from_preview(actor, acting.preview_storage_change(actor, changes)))
-    acting.change_storage_settings(actor, changes, body.to_consent(required=True))
+    acting.change_storage_settings(actor, changes, body.to_consent())
     return _serialize_storage()
 
 

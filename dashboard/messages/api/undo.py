@@ -102,7 +102,7 @@ def erase_replay_copies(request: HttpRequest, replay_id: int, body: Erasure) -> 
     job = get_replay_or_404(request, replay_id).job
     if body.dry_run:
         return Previewed(preview=PreviewOut.from_preview(actor, erase.preview_erasure(actor, job)))
-    return Deleted(deleted=erase.erase_job_copies(actor, job, body.to_consent(required=True)))
+    return Deleted(deleted=erase.erase_job_copies(actor, job, body.to_consent()))
 
 
 @router.post(

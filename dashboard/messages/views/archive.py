@@ -27,7 +27,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
-from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import NO_CONSENT, ConfirmationRequiredError
 from dashboard.common.confirmations.preview import Preview
 from dashboard.common.confirmations.views import (
     create_confirmation_prompt,
@@ -94,7 +94,7 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         if shown := parse_whole_number(request.POST.get("shown")):
             require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
-            job = start_audited_replay(access, replace(move, first=shown))
+            job = start_audited_replay(access, replace(move, first=shown), NO_CONSENT)
             return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
             count = check_source_and_target(actor.rights, broker, move)

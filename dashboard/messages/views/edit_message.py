@@ -31,6 +31,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
 from dashboard.core.ids import parse_id
@@ -98,7 +99,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
                 require_amqp10_consent(request, broker.pk, vhost, original.queue)
             if form.cleaned_data["remove_original"]:
                 _require_promised_undo(request, replay)
-                return redirect("pages:replay", start_audited_replay(access, replay).pk)
+                return redirect("pages:replay", start_audited_replay(access, replay, NO_CONSENT).pk)
             publish_edited_copy(access, original, form.message, replay)
         except (ActionRefusedError, JobError) as error:
             problem = str(error)

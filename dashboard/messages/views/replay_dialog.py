@@ -211,7 +211,7 @@ class _ReplayDialog:
         consent = parse_posted_confirmation(self._request)
         found = self.source.found
         listener = found.find_only_listener() if found else ""
-        job = replays.start_audited_replay(self._access, replay, load_signed_summary(self._request), consent)
+        job = replays.start_audited_replay(self._access, replay, consent, load_signed_summary(self._request))
         if found:
             replay_choices.save_listener_queue(found, listener, replay)
         for header, action in self.form.header_edits_to_save.items():

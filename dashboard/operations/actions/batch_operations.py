@@ -36,7 +36,7 @@ from dashboard.operations.queries.effects import (
     describe_running_taps,
     describe_whether_undo_is_possible,
 )
-from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.losses import find_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import SideEffects, find_side_effects
 
@@ -92,7 +92,7 @@ def run_bulk_operation(
             with failures.convert_broker_errors(actor.rights, broker):
                 if broker.pk not in counters:
                     counters[broker.pk] = stack.enter_context(QueueCounter(broker, patient=True))
-                counted.append((broker, steps, count_messages_lost_by_steps(counters[broker.pk], steps)))
+                counted.append((broker, steps, find_losses(counters[broker.pk], steps)))
                 find_side_effects(counters[broker.pk].calls, steps, effects)
         losses = tuple(loss for _, _, own in counted for loss in own)
         vhosts = {steps[0].values["vhost"] for _, steps, _ in counted}

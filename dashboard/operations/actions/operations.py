@@ -19,8 +19,8 @@ from dashboard.accounts.guards import PermissionTarget
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.operation_permissions import can_run_operation, get_requirements
 from dashboard.common import failures
-from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.common.confirmations.preview import DestructiveAction, Preview
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.operations.actions import outcome_checks
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
@@ -34,8 +34,9 @@ from dashboard.operations.queries.effects import (
     describe_running_taps,
     describe_whether_undo_is_possible,
 )
-from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.losses import DELETES_ON_REQUEST, find_losses, find_side_effect_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.route_losses import describe_missing_dead_letter_exchanges
 
 _CREATING: Final = frozenset({"queue.declare", "exchange.declare", "super_stream.declare", "vhost.set", "user.set"})
 
@@ -74,7 +75,7 @@ def preview_operation(
 
 
 def run(
-    actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any], consent: Consent = NO_CONSENT
+    actor: Actor, broker: Broker, operation: Operation, entered: Mapping[str, Any], consent: Consent
 ) -> OperationResult:
     """Run an operation on a broker.
 
@@ -85,16 +86,18 @@ def run(
     """
     step = _build_step(actor, operation, entered)
     require_permission(actor, broker, operation.name, operation, step.values)
-    with (
-        failures.convert_broker_errors(actor.rights, broker),
-        QueueCounter(broker, patient=consent.requires_message_count) as counter,
-    ):
+    patient = consent.requires_message_count or operation.name not in DELETES_ON_REQUEST
+    with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=patient) as counter:
         with _audit_only_on_failure(actor, broker, operation, step):
             change = counter.calls.prepare_change(step)
             check_change_is_safe(broker, change)
             ignored = describe_ignored_default_queue_type(counter.calls, step)
-            counted = _build_preview(counter, step, change) if consent.requires_message_count else None
-        allowance = require_confirmation(actor, counted or _build_preview_without_counts(broker, step, change), consent)
+            missing = describe_missing_dead_letter_exchanges(counter.calls, [step])
+            if consent.requires_message_count:
+                preview = _build_preview(counter, step, change)
+            else:
+                preview = _build_bare_preview(broker, step, change, find_side_effect_losses(counter, [step]))
+        allowance = require_confirmation(actor, preview, consent)
         with audit_operation(
             actor, broker, operation.name, operation, step.values, **allowance.to_audit_log_details()
         ) as done:
@@ -106,9 +109,8 @@ def run(
     detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
         detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
-    return OperationResult(
-        done.entry_id, detail, bool(row.sealed_undo), row.deleted_messages, warnings=_warn_about_new_name(change)
-    )
+    warnings = (*_warn_about_new_name(change), *missing)
+    return OperationResult(done.entry_id, detail, bool(row.sealed_undo), row.deleted_messages, warnings=warnings)
 
 
 def _warn_about_new_name(change: Change) -> tuple[str, ...]:
@@ -190,7 +192,7 @@ def _build_step(actor: Actor, operation: Operation, entered: Mapping[str, Any]) 
     )
 
 
-def _build_preview_without_counts(broker: Broker, step: Step, change: Change) -> Preview:
+def _build_bare_preview(broker: Broker, step: Step, change: Change, losses: tuple[Loss, ...]) -> Preview:
     operation, subject = change.operation, change.object_display_name
     # The reason is excluded because the user can edit it in the confirmation dialog.
     request = [operation.name, {name: value for name, value in step.values.items() if name != "reason"}]
@@ -199,8 +201,16 @@ def _build_preview_without_counts(broker: Broker, step: Step, change: Change) ->
         title = operation.title
     else:
         title = f"{operation.button_label} {subject}" if operation.is_delete else f"Save {noun} {subject}"
-    vhost = step.values.get("vhost", "")
-    return Preview(DestructiveAction.OPERATION, (broker,), request, title, always=operation.loses_messages, vhost=vhost)
+    return Preview(
+        DestructiveAction.OPERATION,
+        (broker,),
+        request,
+        title,
+        losses,
+        always=operation.loses_messages,
+        vhost=step.values.get("vhost", ""),
+        is_explicit=True,
+    )
 
 
 def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
@@ -208,15 +218,11 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
     notes += tuple(describe_collected_messages(counter.broker, [step]))
     notes += tuple(describe_running_taps(counter.broker, [step]))
-    counted = replace(
-        _build_preview_without_counts(counter.broker, step, change),
-        losses=count_messages_lost_by_steps(counter, [step]),
-        notes=notes,
-    )
+    notes += tuple(describe_missing_dead_letter_exchanges(counter.calls, [step]))
+    counted = replace(_build_bare_preview(counter.broker, step, change, find_losses(counter, [step])), notes=notes)
+    drops_messages = any(not loss.is_route for loss in counted.losses)
     if operation.kind in {"policy", "operator_policy"}:
-        counted = replace(
-            counted, notes=(*notes, *describe_policy_caveats(change, drops_messages=bool(counted.losses)))
-        )
+        counted = replace(counted, notes=(*notes, *describe_policy_caveats(change, drops_messages=drops_messages)))
     undo = (
         describe_whether_undo_is_possible(operation, plan)
         if operation.is_delete or operation.lasting or plan.steps

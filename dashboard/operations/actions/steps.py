@@ -28,7 +28,7 @@ from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_un
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.preview import Loss
 from dashboard.common.queues.active_replay import check_no_active_replay
-from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.losses import DELETES_ON_REQUEST, count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 
 State = AuditStep.State
@@ -199,7 +199,7 @@ class StepRunner:
         try:
             losses = count_messages_lost_by_steps(self.counter, [step])
         except BrokerError:
-            if not self.allowance.unlimited:
+            if not self.allowance.unlimited or step.operation not in DELETES_ON_REQUEST:
                 raise
             # Without a confirmed limit, the count is only informational.
             return (), None

@@ -37,7 +37,7 @@ from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
 from dashboard.audit_log.queries import search as audit_queries
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
-from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
+from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions import step_report
 from dashboard.operations.actions.operations import OperationResult, audit_operation, require_permission
@@ -48,12 +48,13 @@ from dashboard.operations.queries.effects import (
     describe_default_queue_type_changes,
     format_name_list,
 )
-from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.losses import find_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects
 
 KIND: Final = "operations.undo"
 _LISTED_POLICIES: Final = 5
+_DELETES_MESSAGES: Final = frozenset({"queue.delete", "exchange.delete"})
 _CHANGED_SINCE: Final = "Nothing was undone, because someone has changed {} in the meantime."
 
 
@@ -65,7 +66,7 @@ def preview_undo(actor: Actor, broker: Broker, entry_id: int) -> Preview:
 
 
 def undo_audit_entry(
-    actor: Actor, broker: Broker, entry_id: int, consent: Consent = NO_CONSENT, *, in_job: bool = True
+    actor: Actor, broker: Broker, entry_id: int, consent: Consent, *, in_job: bool = True
 ) -> OperationResult | Job:
     """Undo the action recorded in an audit log entry.
 
@@ -77,16 +78,7 @@ def undo_audit_entry(
     entry, undo_steps = _load_undoable_entry(actor, broker, entry_id)
     steps = [undo_step.step for undo_step in undo_steps]
     with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
-        counted = _build_undo_preview(counter, entry, undo_steps)
-        # In released versions, undo never deleted a queue that was in use, so API clients must confirm that too.
-        deleted = {(step.values["vhost"], step.values["name"]) for step in steps if step.operation == "queue.delete"}
-        if any(
-            (loss.vhost, loss.name) in deleted and (loss.messages, loss.consumers) != (0, 0) for loss in counted.losses
-        ):
-            consent = replace(consent, unchecked=False)
-        allowance = require_confirmation(actor, counted, consent)
-        if allowance.unlimited and deleted:
-            allowance = Allowance.from_losses(counted.losses)
+        allowance = require_confirmation(actor, _build_undo_preview(counter, entry, undo_steps), consent)
         # The subject of a bulk action or an import is only a count.
         named = {key: entry.intent[key] for key in ("names", "steps") if key in entry.intent}
         intent = {"undoes": entry.pk, **named, **allowance.to_audit_log_details()}
@@ -194,7 +186,12 @@ def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Se
     _refuse_if_objects_changed(counter.calls, entry, undo_steps)
     later = _describe_side_effects_of_undo(counter.calls, steps)
     later += describe_default_queue_type_changes(counter.calls, steps)
-    losses = count_messages_lost_by_steps(counter, steps)
+    # The request names only an audit log entry, so the messages in a queue that the undo deletes are a side effect.
+    deleted = {(step.values["vhost"], step.values["name"]) for step in steps if step.operation in _DELETES_MESSAGES}
+    losses = tuple(
+        replace(loss, is_side_effect=True) if (loss.vhost, loss.name) in deleted else loss
+        for loss in find_losses(counter, steps)
+    )
     change = f"Change to undo: {entry.detail}" if entry.outcome == ActionOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.
     consequences = entry.intent.get("after_undo", "")
@@ -209,6 +206,7 @@ def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Se
         always=bool(consequences or later),
         undo="This action can’t be reversed." if losses else "To restore the change later, apply it again.",
         vhost=entry.vhost,
+        is_explicit=True,
     )
 
 

@@ -72,8 +72,8 @@ class Undo(OperationBody):
 def undo_operation(request: HttpRequest, broker_id: int, body: Undo) -> Done:
     """Undo an earlier operation. Requires the same permission as that operation.
 
-    An operation can be undone only once. If undoing it would delete a queue that has messages or consumers, you must
-    send `expected_messages` or `confirmation`.
+    An operation can be undone only once. If undoing it would delete messages, a queue that has consumers, or a
+    dead-letter route, you must send `expected_messages` or `confirmation`.
     """
     user, broker = get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id)
     preview = cache(lambda: undoing.preview_undo(user, broker, body.entry))

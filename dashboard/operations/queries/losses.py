@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -17,9 +18,42 @@ from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
 from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
+from dashboard.operations.queries.route_losses import find_lost_dead_letter_routes
 
 # For more queues than this, one list of the vhost is faster than a request for each.
 _READ_SINGLY: Final = 20
+# Deleting a user is a revocation, which always applies. It takes the user's temporary queues with it.
+DELETES_ON_REQUEST: Final = frozenset({"queue.purge", "queue.delete", "user.delete"})
+
+
+def find_losses(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
+    """Return the messages that the operations would destroy, and the dead-letter routes that they would remove."""
+    deleted = count_messages_lost_by_steps(counter, steps)
+    return (*deleted, *_find_lost_routes(counter, steps, deleted))
+
+
+def find_side_effect_losses(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
+    """Return the part of `find_losses` that the operations don't name, without counting the rest."""
+    counted = count_messages_lost_by_steps(
+        counter, [step for step in steps if step.operation not in DELETES_ON_REQUEST]
+    )
+    deleted = [loss for loss in counted if loss.is_side_effect]
+    return (*deleted, *_find_lost_routes(counter, steps, deleted))
+
+
+def _find_lost_routes(counter: QueueCounter, steps: Sequence[Step], deleted: Sequence[Loss]) -> Iterator[Loss]:
+    counts = {(loss.vhost, loss.name): loss.messages or 0 for loss in deleted if loss.kind == "queue"}
+    for vhost, own_steps in _group_by_vhost(steps).items():
+        for loss in find_lost_dead_letter_routes(counter, vhost, own_steps):
+            # A message counts once.
+            yield replace(loss, messages=max(0, (loss.messages or 0) - counts.get((vhost, loss.name), 0)))
+
+
+def _group_by_vhost(steps: Sequence[Step]) -> dict[str, list[Step]]:
+    by_vhost: dict[str, list[Step]] = defaultdict(list)
+    for step in steps:
+        by_vhost[step.values.get("vhost", "")].append(step)
+    return by_vhost
 
 
 def count_messages_at_risk(broker: Broker, steps: Sequence[Step], *, patient: bool = False) -> tuple[Loss, ...]:
@@ -44,12 +78,12 @@ def count_messages_lost_by_deleting_vhost(broker: Broker, vhost: str, *, patient
 
 
 def count_messages_lost_by_steps(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
-    """Count the messages that the given operations would destroy, reusing an open `QueueCounter`."""
-    by_vhost: dict[str, list[Step]] = defaultdict(list)
-    for step in steps:
-        by_vhost[step.values.get("vhost", "")].append(step)
+    """Count the messages that the given operations would destroy at once, reusing an open `QueueCounter`.
+
+    Unlike `find_losses`, this suits a single step of a series, because only the whole series shows which routes remain.
+    """
     largest: dict[str, Loss] = {}
-    for vhost, own_steps in by_vhost.items():
+    for vhost, own_steps in _group_by_vhost(steps).items():
         for loss in _count_messages_lost_in_vhost(counter, vhost, own_steps):
             largest[loss.key] = max(largest.get(loss.key, loss), loss, key=_loss_sort_key)
     return tuple(largest.values())
@@ -65,11 +99,13 @@ def _count_messages_lost_in_vhost(counter: QueueCounter, vhost: str, steps: Sequ
         yield _count_messages_lost_by_purge(counter, queue)
     for name in list_target_names("exchange.delete"):
         yield from _count_delayed_messages_in_exchange(counter, vhost, name)
-    if closed := list_target_names("connection.close"):
-        yield from _count_messages_lost_by_disconnect(counter, vhost, set(closed))
     for user in list_target_names("user.delete"):
         yield from _count_messages_lost_by_deleting_user(counter, user)
-    yield from _count_messages_lost_by_stopping_shovels(counter, vhost, steps)
+    if closed := list_target_names("connection.close"):
+        for loss in _count_messages_lost_by_disconnect(counter, vhost, set(closed)):
+            yield replace(loss, is_side_effect=True)
+    for loss in _count_messages_lost_by_stopping_shovels(counter, vhost, steps):
+        yield replace(loss, is_side_effect=True)
     if edits := [edit for step in steps if (edit := build_policy_edit(counter.calls, step)) is not None]:
         yield from count_messages_lost_by_policy_edits(counter, vhost, edits)
 

@@ -11,11 +11,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
+import msgspec
+
 from brokers.core import clock
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
+from brokers.rabbitmq.management.decoding import S, decode_list
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record
 from brokers.registry.connections import get_amqp_address, get_http_clients_or_raise, get_management_user_client
@@ -195,6 +198,15 @@ class QueueCounter:
         is_known = kind == "classic" or self._patient or total
         return QueueCount(listed_ready if is_known else None, unacked, consumers, dead_lettering, kind == "classic")
 
+    def count_ready_messages(self, queue: Record) -> int | None:
+        """Count a queue's ready messages without waiting, or return None if they are unknown.
+
+        `queue` must come from `fetch_queue` or `get_queues`.
+        """
+        is_listed_live = queue.get("type") == "classic" and "messages_ready" in queue
+        ready = None if is_listed_live else self._fetch_counts_by_passive_declare(queue)[0]
+        return queue.get("messages_ready") if ready is None else ready
+
     def _get_quorum_queue_message_counts(
         self, queue: Record, ready: int | None, *, must_be_new: bool
     ) -> tuple[Record, bool]:
@@ -269,6 +281,11 @@ class QueueCounter:
         except (ForbiddenError, UnauthorizedError):
             found = None
         return self.calls.fetch_json(*segments, **query) if found is None else found
+
+    def fetch_objects(self, kind: type[S], *segments: str) -> list[S]:
+        """Fetch a list without statistics, which makes it current. The list of a missing vhost is empty."""
+        rows = self.call_api_as_monitoring_user(*segments, disable_stats="true") or ()
+        return decode_list(msgspec.json.encode(rows), kind)
 
     def _get_cached_or_fetch_list(self, what: str, vhost: str, read: Callable[[], Any]) -> Any:
         expires, value = self._lists.get((what, vhost), (0.0, None))

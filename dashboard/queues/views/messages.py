@@ -34,6 +34,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.responses import build_download_response, redirect_with_full_page_load
@@ -174,7 +175,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
     if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
         check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
-        job = start_audited_replay(authorize_replay(actor, broker, archive, "start"), archive)
+        job = start_audited_replay(authorize_replay(actor, broker, archive, "start"), archive, NO_CONSENT)
         return redirect_with_full_page_load(request, reverse("pages:replay", args=[job.pk]))
     archived = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_ARCHIVE_AT_MOST_S)
     messages.success(request, f"Archived {format_message_count(len(archived.ids))}. {archived.fewer}".strip())

@@ -18,6 +18,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.operations.actions import operations as acting
 from dashboard.operations.queries.navigation import list_allowed_vhosts
@@ -42,7 +43,7 @@ def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
         require_vhost_access(rights, broker, vhost)
         values = {"vhost": vhost, "name": name, "arguments": form.arguments}
         try:
-            done = acting.run(get_request_actor(request), broker, _DECLARE, values)
+            done = acting.run(get_request_actor(request), broker, _DECLARE, values, NO_CONSENT)
         except InvalidValuesError as error:
             form.add_errors(error.errors)
         except ActionRefusedError as error:

@@ -11,6 +11,8 @@ from brokers.core.text.field_errors import describe_pydantic_error
 from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.services import InvalidBrokerError
 from dashboard.accounts.audit import ActionRefusedError
+from dashboard.common.confirmations.api import describe_required_confirmation
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.core.api.errors import ProblemError, build_error_response
 
 
@@ -24,6 +26,7 @@ def install_error_handlers(api: NinjaAPI) -> None:
     handle(Http404)(lambda _, error: build_error_response(404, str(error)))
     handle(PermissionDenied)(lambda _, error: build_error_response(403, str(error)))
     handle(ActionRefusedError)(lambda _, error: build_error_response(409, str(error)))
+    handle(ConfirmationRequiredError)(lambda _, error: build_error_response(409, describe_required_confirmation(error)))
     handle(ContentUnavailableError)(lambda _, error: build_error_response(409, error.detail))
     handle(InvalidBrokerError)(lambda _, error: build_error_response(422, errors=error.errors))
     handle(ValidationError)(_handle_validation_error)

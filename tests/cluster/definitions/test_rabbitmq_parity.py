@@ -9,7 +9,7 @@ import pytest
 from brokers.topology import definition_backups
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions import definitions, definitions_import
-from dashboard.common.confirmations.contract import Consent
+from dashboard.common.confirmations.contract import NO_CONSENT, Consent
 from dashboard.operations.actions import undo
 from tests.cluster.definitions.conftest import (
     PASSWORD,
@@ -112,7 +112,7 @@ def test_undo_restores_deleted_objects_of_every_kind(broker, namespace):
     assert (result.applied, result.failures) == (len(selected), [])
     emptied = broker_state(namespace)
     assert not any(emptied[name] for name in ("users", "queues", "bindings", "policies", "parameters"))
-    undo.undo_audit_entry(actor, shop, result.entry_id)
+    undo.undo_audit_entry(actor, shop, result.entry_id, NO_CONSENT)
     assert broker_state(namespace) == before
 
 

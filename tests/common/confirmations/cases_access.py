@@ -14,7 +14,7 @@ from brokers.access.plans import plan_storage
 from brokers.access.plans.edits import parse_edits
 from dashboard.access.actions import plans as access
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.confirmations.preview import DestructiveAction
 from tests.common.confirmations.cases_messages import Previewed, number_after, press, preview_of
 from tests.common.confirmations.cases_operations import CLIENT, client_case
@@ -42,7 +42,7 @@ def create_by_plan(scene: Scene) -> None:
     plan = plan_storage.create_access_plan(
         scene.broker, parse_edits([{"operation": "add_vhost", "vhost": scene.vhost}]), "root"
     )
-    access.apply_plan(get_command_line_actor(), plan, UNCHECKED)
+    access.apply_plan(get_command_line_actor(), plan, NO_CONSENT)
     scene.rabbit.api("PUT", f"queues/{scene.vhost}/{QUEUE}", {"durable": True})
 
 

@@ -65,7 +65,14 @@ def test_audit_log_gets_the_confirmed_total():
     for allowance, total in (
         (Allowance(Allowance.from_losses([ORDERS, MAIL]).limits, spare=4), 19),
         (Allowance.from_losses([ORDERS, replace(MAIL, messages=None)]), "unknown"),
-        (Allowance(unlimited=True), "any number"),
     ):
         assert allowance.to_audit_log_details() == {"confirmed_messages": total}
     assert Allowance().to_audit_log_details() == {}
+
+
+def test_unlimited_allowance_covers_no_side_effect_and_no_listed_queue():
+    allowance = Allowance(Allowance.from_losses([replace(MAIL, messages=0)]).limits, unlimited=True)
+    allowance.check_losses_within_limits([ORDERS])
+    for loss in (replace(ORDERS, is_side_effect=True), MAIL):
+        with pytest.raises(MoreThanConfirmedError):
+            allowance.check_losses_within_limits([loss])

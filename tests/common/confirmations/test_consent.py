@@ -13,13 +13,12 @@ from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import (
     LIFETIME,
     NO_CONSENT,
-    UNCHECKED,
     ConfirmationRequiredError,
     Consent,
     issue_confirmation_token,
     require_confirmation,
 )
-from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.common.confirmations.preview import DEAD_LETTER_ROUTE, DestructiveAction, Loss, Preview
 from tests.support.builders import make_user
 
 pytestmark = pytest.mark.django_db
@@ -51,12 +50,33 @@ def test_only_a_harmless_action_runs_without_a_confirmation():
 
 
 def test_expected_count_is_a_limit_even_for_a_client_that_needs_no_confirmation():
-    assert require_confirmation(ACTOR, PURGE, UNCHECKED).unlimited
+    assert require_confirmation(ACTOR, replace(PURGE, is_explicit=True), NO_CONSENT).unlimited
     for expected in (10, 12):
-        consent = replace(UNCHECKED, expected_messages=expected)
+        consent = replace(NO_CONSENT, expected_messages=expected)
         assert require_confirmation(ACTOR, PURGE, consent).get_confirmed_message_count(ORDERS) == expected
         assert_refused(build_preview(messages=expected + 1), consent, f"at most {expected} were", has_grown=True)
         assert_refused(build_preview(messages=None), consent, "unknown number", has_grown=True)
+
+
+def test_explicit_request_needs_a_confirmation_in_a_dialog_and_for_side_effects():
+    explicit = replace(PURGE, is_explicit=True)
+    assert_refused(explicit, Consent(typed=""), "This needs a confirmation")
+    for messages in (1, None):
+        side_effect = replace(ORDERS, name="other", messages=messages, is_side_effect=True)
+        assert_refused(replace(explicit, losses=(ORDERS, side_effect)), NO_CONSENT, "This needs a confirmation")
+
+
+def test_expecting_no_loss_never_confirms_removing_a_dead_letter_route():
+    route = replace(ORDERS, messages=0, consumers=0, kind=DEAD_LETTER_ROUTE, is_side_effect=True)
+    preview = replace(PURGE, losses=(route,), is_explicit=True)
+    assert_refused(preview, NO_CONSENT, "1 queue on .* will lose a dead-letter route")
+    assert_refused(preview, Consent(expected_messages=0), "will lose a dead-letter route", has_grown=True)
+    require_confirmation(ACTOR, preview, Consent(expected_messages=1))
+    require_confirmation(ACTOR, replace(preview, losses=(replace(route, messages=9),)), confirm_preview(preview))
+
+
+def confirm_preview(preview: Preview) -> Consent:
+    return Consent(issue_confirmation_token(ACTOR, preview))
 
 
 def test_token_works_once_and_only_for_its_user():

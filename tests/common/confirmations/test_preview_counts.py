@@ -17,7 +17,12 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import Role
-from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
+from dashboard.common.confirmations.contract import (
+    NO_CONSENT,
+    ConfirmationRequiredError,
+    Consent,
+    issue_confirmation_token,
+)
 from dashboard.common.confirmations.models import Confirmation
 from dashboard.operations.actions import operations
 from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
@@ -316,7 +321,7 @@ def test_deletion_preview_includes_queues_on_other_or_stopped_nodes(local_cluste
     for losses in (count_messages_at_risk(shop, [deletion]), count_messages_lost_by_deleting_vhost(shop, "/")):
         assert [(loss.name, loss.messages) for loss in losses] == [("classic", None)]
     with pytest.raises(ActionRefusedError, match=r"is down|unknown number"):
-        operations.run(get_command_line_actor(), shop, DELETE, deletion.values)
+        operations.run(get_command_line_actor(), shop, DELETE, deletion.values, NO_CONSENT)
 
 
 def test_preview_waits_for_a_size_that_lags_behind_the_count(broker, vhost, amqp, monkeypatch):

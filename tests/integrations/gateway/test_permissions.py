@@ -13,6 +13,7 @@ from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
 from dashboard.accounts.rights import load_rights
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement
 from dashboard.operations.actions import operations
 from tests.support.builders import make_user
@@ -117,7 +118,7 @@ def test_declaring_a_shovel_requires_broker_wide_administrator(place, vhost):
     actor = Actor(load_rights(make_user("ada", (Role.ADMINISTRATOR, row, vhost))), ActionSource.API, "ada")
     given = {"vhost": vhost, "name": "s", "source_queue": "kept", "target_uri": "amqp:///%2F", "target_queue": "x"}
     with pytest.raises(RefusedError, match="administrator"):
-        operations.run(actor, row, OPERATIONS["shovel.declare"], given)
+        operations.run(actor, row, OPERATIONS["shovel.declare"], given, NO_CONSENT)
 
 
 def test_purge_permission_alone_cannot_read_messages(place, vhost):

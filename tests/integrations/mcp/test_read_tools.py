@@ -21,6 +21,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role, User
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.integrations.mcp import server
 from dashboard.integrations.mcp.tools import _CODES, _describe_metric
 from dashboard.operations.actions import operations
@@ -195,7 +196,9 @@ def test_tools_report_changes_and_permissions(
     assistant: Assistant, any_broker: TestBroker, vhost: str, read: Poll, tick: Poll
 ) -> None:
     broker, name = register(any_broker), f"{vhost}.orders"
-    operations.run(get_command_line_actor(), broker, OPERATIONS["queue.declare"], {"vhost": vhost, "name": name})
+    operations.run(
+        get_command_line_actor(), broker, OPERATIONS["queue.declare"], {"vhost": vhost, "name": name}, NO_CONSENT
+    )
     assert f"queue.declare shop {vhost} {name}. Queue {name} was declared." in assistant.ask("changes")
     read(broker)
     tick(broker)

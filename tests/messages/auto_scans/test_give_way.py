@@ -20,7 +20,7 @@ from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.accounts.models import Role
-from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.operations.actions import operations
 from dashboard.operations.queries.losses import count_messages_at_risk
 from tests.integrations.gateway.test_permissions import GatewayClient
@@ -84,7 +84,7 @@ def test_actions_during_a_scan_see_every_message(broker, site: Site, kind):
     site.published[QUEUE] = 0
     site.declare(QUEUE, 30, kind)
     with hold_messages(site):
-        operations.run(get_startup_actor(), site.broker, OPERATIONS["queue.purge"], values, UNCHECKED)
+        operations.run(get_startup_actor(), site.broker, OPERATIONS["queue.purge"], values, NO_CONSENT)
     assert site.count(QUEUE) == (0, 0)
 
 

@@ -9,7 +9,7 @@ from brokers.messages.tap.source import TapSource, TapTarget
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.rights import Role
-from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.operations.actions import operations
 from dashboard.operations.actions.batch_operations import Batch, Selection, run_bulk_operation
 from dashboard.operations.actions.undo import undo_audit_entry
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
 def change_binding(here, vhost, operation):
     values = {"vhost": vhost, "source": "orders", "destination": "work", "routing_key": "order.*"}
-    return operations.run(get_command_line_actor(), here, OPERATIONS[operation], values, UNCHECKED)
+    return operations.run(get_command_line_actor(), here, OPERATIONS[operation], values, NO_CONSENT)
 
 
 @pytest.mark.parametrize("is_undo", [False, True])
@@ -43,7 +43,7 @@ def test_warrens_unbind_takes_no_message_and_the_tap_resumes(broker, here, vhost
     with watch(here, vhost) as session, publish_numbers(broker, vhost) as outcomes:
         wait_for_publishes(outcomes)
         if is_undo:
-            undo_audit_entry(get_command_line_actor(), here, added.entry_id, UNCHECKED)
+            undo_audit_entry(get_command_line_actor(), here, added.entry_id, NO_CONSENT)
         else:
             change_binding(here, vhost, "binding.delete")
         wait_until(lambda: list_tap_bindings(broker, vhost) == [("orders", "refund.*")], 20, "the tap resumes")
@@ -66,7 +66,7 @@ def test_bulk_delete_releases_every_tap(here, vhost, channel, monkeypatch):
         OPERATIONS["queue.delete"], [Batch(here, [{"vhost": vhost, "name": "work"}])], ["1"], "Delete"
     )
     with watch(here, vhost), watch(here, vhost, "orders", "exchange"):
-        run_bulk_operation(get_command_line_actor(), selection, UNCHECKED)
+        run_bulk_operation(get_command_line_actor(), selection, NO_CONSENT)
         assert publish(channel, "orders", "order.new") == "returned"
 
 
