@@ -69,7 +69,7 @@ async def handle_http_request(scope: Any, receive: Any, send: Any) -> None:
 
 
 def _stop_taps_on(number: signal.Signals) -> None:
-    """Extend the server's signal handler. ASGI's shutdown event comes too late for a tap to unbind."""
+    """Extend the server's signal handler. ASGI's shutdown event waits for open responses, such as a tap's."""
     loop = asyncio.get_running_loop()
     shut_down = signal.getsignal(number)
     if not callable(shut_down):

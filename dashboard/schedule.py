@@ -130,7 +130,7 @@ TASKS = (
         lease=False,
         queue=QUEUE,
     ),
-    # These lease each check, replay, listener, queue, tap or destination separately.
+    # These lease each check, replay, listener, queue or destination separately.
     PeriodicTask(
         name="dashboard.problems.tasks.check",
         label="Advice and permission checks",
@@ -173,16 +173,6 @@ TASKS = (
         interval_s=60,
         lease=False,
         threads=2,
-    ),
-    PeriodicTask(
-        name="brokers.messages.tasks.clean_up_taps",
-        label="Cleanup after live taps",
-        run="brokers.messages.tap.slots.clean_up_abandoned_taps",
-        interval_s=5,
-        needs_rows="brokers.messages.tap.due_check.USED_SLOTS",
-        brokers="brokers.messages.tap.due_check.list_broker_ids_with_abandoned_taps",
-        lease=False,
-        queue=QUEUE,
     ),
     PeriodicTask(
         name="dashboard.audit_log.forwarding.forward_entries",

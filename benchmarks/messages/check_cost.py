@@ -47,7 +47,6 @@ def _measure_ms(pid: int, idle: float, check: Callable[[], object]) -> float:
 
 def _prepare_checks(server: TestBroker, queues: int) -> dict[str, Callable[[], object]]:
     from brokers.messages.auto_scans.collecting.monitor import check_collected_queues
-    from brokers.messages.tap.source import TapSource, TapTarget
     from dashboard.cluster.queries.own_objects import fetch_own_objects
     from dashboard.messages.actions.policy_sync import sync_limit_policies
     from tests.messages.auto_scans.site import poll_now
@@ -69,5 +68,4 @@ def _prepare_checks(server: TestBroker, queues: int) -> dict[str, Callable[[], o
         "Collected queues": lambda: check_collected_queues(broker.pk),
         "Policy copies": lambda: sync_limit_policies(broker.pk),
         "Warren's objects": lambda: fetch_own_objects(broker),
-        "A tap's bindings": TapSource(broker, TapTarget(vhost, "queue", names[0])).refresh_selection,
     }

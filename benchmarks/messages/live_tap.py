@@ -1,6 +1,7 @@
 """Measures a publisher with and without a live tap, and the memory of the broker, Warren and the page.
 
-The broker has the production profile. A consumer keeps up with the queue, and Chromium shows the tap, masked.
+The broker has the production profile, and tracing is on throughout. A consumer keeps up with the queue, and Chromium
+shows the tap, masked.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> list[Result]:
     with working_folder("warren-tap-") as folder, ExitStack() as stack:
         broker = stack.enter_context(run_production_broker(folder / "rabbitmq"))
+        broker.api("PUT", "vhosts/%2F", {"tracing": True})
         broker.api("PUT", "queues/%2F/work", {"durable": True, "arguments": {"x-queue-type": options.kind}})
         broker.api("POST", "bindings/%2F/e/amq.topic/q/work", {"routing_key": "order.*"})
         config = json.dumps([{"name": "shop", **broker.warren_settings}])

@@ -210,6 +210,11 @@ def build_set_tags_command(username: str, tags: Iterable[str]) -> str:
     )
 
 
+def build_tracing_command(vhost: str, *, enable: bool) -> str:
+    """Return the rabbitmqctl command that enables or disables a vhost's firehose on one node."""
+    return f"rabbitmqctl {'trace_on' if enable else 'trace_off'} -p {_quote_for_shell(vhost)}"
+
+
 def _quote_for_shell(text: str) -> str:
     # Control characters would break the command across lines on a page. $'…' quoting keeps it exact and on one line.
     if _CONTROL.search(text):

@@ -1,6 +1,6 @@
 """Recognizes the queues that Warren declares to peek, tap, probe, run load tests and record usage."""
 
-# A tap's exchange and queue receive copies of applications' messages. A random suffix follows.
+# A tap's queue receives copies of applications' messages from the firehose. A random suffix follows.
 TAP_PREFIX = "warren.tap."
 TAP_CONNECTION_NAME = "Warren: tap"
 TAP_CONSUMER_TAG = "warren-tap"

@@ -155,6 +155,8 @@ class VhostDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     description: str = ""
     default_queue_type: str | None = None
     readable: bool | None = None
+    # On the node that answered. Each node has its own setting.
+    is_traced: bool = False
     # The vhost's policies, used to show the source of each queue setting. None if unknown.
     policies: tuple[Policy, ...] | None = None
     operator_policies: tuple[Policy, ...] | None = None

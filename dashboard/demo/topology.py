@@ -176,7 +176,9 @@ def _declare_event_queue(broker: LocalBroker, session: requests.Session) -> None
 
 def _declare_vhosts_and_users(broker: LocalBroker, session: requests.Session) -> None:
     for vhost in (SHOP, *TENANTS):
-        _put_to_management_api(session, broker, f"vhosts/{quote(vhost, safe='')}", {"description": f"Demo: {vhost}"})
+        # Watch live needs tracing. This broker is the demo's own, and has no AMQP 1.0 clients.
+        settings = {"description": f"Demo: {vhost}", "tracing": True}
+        _put_to_management_api(session, broker, f"vhosts/{quote(vhost, safe='')}", settings)
         _set_permissions(session, broker, vhost, broker.username, (".*", ".*", ".*"))
     for person in PEOPLE:
         _put_to_management_api(

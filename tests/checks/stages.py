@@ -150,6 +150,8 @@ _CONTRACT = (
     "brokers/messages/test_peek_planning_real.py",
     "messages/replays/test_command.py",
     "messages/replays/test_undo_restores.py",
+    "messages/tap/test_deploys.py",
+    "messages/tap/test_firehose.py",
     "messages/tap/test_session.py",
     # Permission answers
     "access/test_decision.py",

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.metrics.series.codec import Snapshot
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
@@ -98,7 +97,7 @@ def count_drops(
     return interval
 
 
-def attribute_drops(total: float, exchanges: Mapping[int, Traffic], *, is_tapped: bool = False) -> dict[int, float]:
+def attribute_drops(total: float, exchanges: Mapping[int, Traffic]) -> dict[int, float]:
     """Divide a vhost's unroutable messages among its exchanges. Messages of uncertain origin are left out."""
     found = {}
     for slot, (published, routed, counted) in exchanges.items():
@@ -113,9 +112,7 @@ def attribute_drops(total: float, exchanges: Mapping[int, Traffic], *, is_tapped
     possible = {slot: one for slot, one in exchanges.items() if one.published >= (1 - _SKEW) * rest}
     matching = [slot for slot, one in possible.items() if abs(one.published - one.routed - rest) <= _SKEW * rest]
     uneven = [slot for slot, one in possible.items() if slot in found or one.routed % one.published > 0]
-    # A live tap's copies count as routed, so the real source could look even.
-    likely = [] if is_tapped else matching or uneven
-    if len(suspects := likely or list(possible)) == 1:
+    if len(suspects := matching or uneven or list(possible)) == 1:
         found[suspects[0]] = found.get(suspects[0], 0) + rest
     return found
 
@@ -160,13 +157,10 @@ def _add_vhost_drops(
         traffic[one.vhost][one.slot] = Traffic(
             float(published[row]), float(routed[row]), counted.get((one.vhost, one.name), 0)
         )
-    tapped = list_tapped_vhosts(snapshot.broker_id, interval.start_ms - _FIRST_MS)
     for row in rows:
         vhost = vhosts.objects[row].name
         own = traffic[vhost]
-        for slot, messages in attribute_drops(
-            float(dropped[row] + returned[row]), own, is_tapped=vhost in tapped
-        ).items():
+        for slot, messages in attribute_drops(float(dropped[row] + returned[row]), own).items():
             interval.drops[slot] = Drops(messages, own[slot].published, bool(dropped[row] < messages / 2))
 
 

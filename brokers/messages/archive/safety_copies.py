@@ -28,7 +28,6 @@ REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren ha
 FOUND_AT_TARGET: Final = "Warren found this message at its target after a crash, but never received a confirm."
 MISSED_SOURCE_QUEUE: Final = "The original exchange no longer routes to the queue in which this message failed."
 UNCERTAIN_SOURCE: Final = "This message doesn't name its source queue. It may have failed in a queue that was deleted."
-ONLY_TAPPED: Final = "Kept by a live tap, and possibly a duplicate. To deliver it, replay it from the archive."
 
 _BATCH: Final = 500
 

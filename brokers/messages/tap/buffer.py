@@ -14,11 +14,15 @@ MAX_BYTES: Final = 16 << 20
 
 
 class TappedMessage(NamedTuple):
-    """`number` counts all messages since the tap started, so a gap shows where some were missed."""
+    """`number` counts all messages since the tap started, so a gap shows where some were missed.
+
+    `queues` are those that the message was routed to. It is empty for a stream.
+    """
 
     number: int
     received_ms: int
     delivery: Delivery
+    queues: tuple[str, ...]
 
 
 class TapBuffer:
@@ -34,19 +38,13 @@ class TapBuffer:
     def __len__(self) -> int:
         return len(self._messages)
 
-    def add(self, delivery: Delivery) -> None:
+    def add(self, delivery: Delivery, queues: tuple[str, ...] = ()) -> None:
         with self._lock:
             self.received += 1
             self._size += delivery.size
-            self._messages.append(TappedMessage(self.received, clock.now_ms(), delivery))
+            self._messages.append(TappedMessage(self.received, clock.now_ms(), delivery, queues))
         if len(self._messages) > MAX_MESSAGES or self._size > MAX_BYTES:
             self.keep_newest(MAX_MESSAGES)
-
-    def count_unread(self, count: int) -> None:
-        """Count the copies that were deleted with the tap's queue."""
-        with self._lock:
-            self.received += count
-            self.missed += count
 
     def keep_newest(self, count: int) -> None:
         with self._lock:

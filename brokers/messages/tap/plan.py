@@ -1,15 +1,24 @@
-"""Describes what a tap shows, what it can't see, and its remaining risks."""
+"""Describes what a tap shows and what it can't see, or what to do if tracing is off."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from typing import Final
 
-from brokers.core.text.formats import escape_bidi_controls
 from brokers.core.text.wording import join_names
-from brokers.core.units.plurals import pluralize
-from brokers.messages.tap.bindings import BindingCopy, Skipped, SkipReason
+from brokers.messages.tap.firehose import TRACE_EXCHANGE
+from brokers.messages.tap.queue import describe_low_limit
 from brokers.messages.tap.source import TapSource
+from brokers.messages.tap.tracing import CRASH
+from brokers.rabbitmq.errors import build_tracing_command
+from brokers.rabbitmq.policies.policy import find_matching_policy
+
+_OFF: Final = "Tracing is off in this vhost, so RabbitMQ makes no copies of its messages."
+_COST: Final = (
+    "Tracing adds about 7 to 22% to the broker’s CPU time for each message in the vhost, and 36 to 70% while someone "
+    "is watching. It stays on until you disable it or the node restarts."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,68 +26,70 @@ class TapPlan:
     can_start: bool
     summary: str
     blind_spots: tuple[str, ...] = ()
+    # Those of the tap, or of enabling tracing.
     risks: tuple[str, ...] = ()
-    omits_risky_routes: bool = False
+    enable_command: str = ""
+    disable_command: str = ""
 
     @property
     def refusal(self) -> str:
-        return " Not shown: ".join((self.summary, *self.blind_spots))
+        if not self.enable_command:
+            return self.summary
+        commands = f"To enable tracing, run `{self.enable_command}` on each node. To undo it, `{self.disable_command}`."
+        return " ".join((self.summary, commands, *self.risks))
 
 
-def build_plan(source: TapSource, forbidden: Collection[BindingCopy] = ()) -> TapPlan:
-    """`forbidden` has the copies that the broker refused."""
+def build_plan(source: TapSource, nodes: Collection[str] = (), *, may_name_nodes: bool = False) -> TapPlan:
+    """`nodes` have sent copies so far. If tracing is off, this queries the broker."""
     if source.is_stream:
         return TapPlan(True, "Warren reads new messages from the stream by offset. Other consumers are not affected.")
-    selection = source.selection
-    copies = [copy for copy in selection.copies if copy not in forbidden]
-    refused = [Skipped(SkipReason.FORBIDDEN, one.exchange, one.key) for one in selection.copies if one in forbidden]
-    blind_spots = tuple(_describe_blind_spots(source, (*selection.skipped, *refused)))
-    omits_risky = any(one.reason in {SkipReason.ALTERNATE, SkipReason.TEMPORARY} for one in selection.skipped)
-    if not copies:
-        summary = f"This {source.target.kind} has no binding that a tap can copy{' safely' if omits_risky else ''}."
-        return TapPlan(False, summary, blind_spots, omits_risky_routes=omits_risky)
-    summary = f"A tap (a temporary queue) gets a copy of each message routed through {_join_bindings(copies)}."
-    return TapPlan(True, summary, blind_spots, tuple(_describe_risks(source)), omits_risky)
-
-
-def _describe_blind_spots(source: TapSource, skipped: Collection[Skipped]) -> Iterator[str]:
-    for reason in SkipReason:
-        if bindings := [one for one in skipped if one.reason is reason]:
-            yield f"Messages through {_join_bindings(bindings)}. {reason}"
+    if not source.is_traced:
+        return _plan_without_tracing(source)
+    arrival = "routed to this queue" if source.target.kind == "queue" else "published to this exchange"
+    summary = f"RabbitMQ’s firehose sends Warren a copy of each message that is {arrival}. Routing is not affected."
+    blind_spots = tuple(_describe_blind_spots(source, nodes, may_name_nodes=may_name_nodes))
+    risk = "The copies can slow a busy broker."
     if source.target.kind == "queue":
-        yield "Messages sent straight to the queue: through the default exchange, by a shovel or by a replay."
-    else:
-        yield "Messages that match no binding. They are still returned, dropped or sent to the alternate exchange."
-    if source.interrupted:
-        names = escape_bidi_controls(join_names(sorted(source.interrupted)))
-        yield f"Several seconds of messages through {names}, while a queue, exchange or binding was being deleted."
-    if source.policy_warning:
-        yield source.policy_warning
+        risk += " To find this queue’s messages, Warren receives those of the whole vhost."
+    return TapPlan(True, summary, blind_spots, (risk,))
 
 
-def _describe_risks(source: TapSource) -> Iterator[str]:
-    yield (
-        "Stop the tap before a deploy. If anyone deletes a binding or its queue, messages that only that binding "
-        f"matched go to the tap for about {source.check_interval_s:.1f} s, instead of being returned or sent to an "
-        "alternate exchange. Warren keeps them in the archive, up to a limit. They are lost without notice if the "
-        "binding is back within that time, or if Warren is killed or hangs."
+def _plan_without_tracing(source: TapSource) -> TapPlan:
+    place = "the queue" if source.target.kind == "queue" else "a bound queue"
+    summary = f"{_OFF} You can peek at the messages that are waiting in {place}."
+    has_had_amqp10 = source.fetch_has_had_amqp10()
+    if has_had_amqp10:
+        return TapPlan(False, f"{summary} Leave tracing off, because this broker has had AMQP 1.0 clients. {CRASH}")
+    if has_had_amqp10 is None:
+        unknown = "Warren can’t tell whether tracing is safe, because not every node reported its clients’ protocols."
+        return TapPlan(False, f"{summary} {unknown} {CRASH}")
+    vhost = source.target.vhost
+    risks = [_COST, f"{CRASH} Warren found no such client on this broker."]
+    policies = source.policies
+    exchange = TRACE_EXCHANGE.decode()
+    policy = find_matching_policy(policies.policies, vhost, exchange, kind="exchange", version=policies.version)
+    if policy and policy.keys.get("alternate-exchange"):
+        flood = "Otherwise, its alternate exchange gets a copy of every message."
+        risks.insert(0, f"First exclude {exchange} from the policy {policy.name}. {flood}")
+    return TapPlan(
+        can_start=False,
+        summary=summary,
+        risks=tuple(risks),
+        enable_command=build_tracing_command(vhost, enable=True),
+        disable_command=build_tracing_command(vhost, enable=False),
     )
-    yield "If Warren is killed, publishers can get a few nacks for messages that did reach their queues."
-    if source.is_cluster:
-        yield (
-            "If the tap’s node fails, every tapped message can be nacked or stay unconfirmed until Warren has removed "
-            "the tap through another node."
-        )
-    yield "RabbitMQ may refuse to import definitions that it exported during a tap. Warren’s import accepts them."
-    yield "The copies can slow a busy broker. The tap also uses a connection, an exchange and a queue."
 
 
-def _join_bindings(bindings: Iterable[BindingCopy | Skipped]) -> str:
-    keys: dict[str, dict[str, None]] = {}
-    for binding in bindings:
-        keys.setdefault(binding.exchange, {})[binding.key] = None
-    names = []
-    for exchange, found in keys.items():
-        listed = join_names([key or "“”" for key in found], 3)
-        names.append(f"{exchange} ({pluralize('key', len(found))} {listed})" if any(found) else exchange)
-    return escape_bidi_controls(f"{pluralize('exchange', len(names))} {join_names(names)}")
+def _describe_blind_spots(source: TapSource, nodes: Collection[str], *, may_name_nodes: bool) -> Iterator[str]:
+    if source.target.kind == "queue":
+        yield "Messages that RabbitMQ dead-letters to this queue, because it traces only what clients publish."
+    else:
+        yield "Messages that come from another exchange or by dead-lettering, or over the stream protocol."
+    if not nodes and source.node_count != 1:
+        yield "Messages that are published through a node on which tracing is off. No node has sent a copy yet."
+    elif len(nodes) != source.node_count and nodes:
+        senders = f"{len(nodes)} of {source.node_count or 'the'} nodes"
+        names = f": {join_names(sorted(nodes))}" if may_name_nodes else ""
+        yield f"Messages that are published through a node on which tracing is off. Copies came from {senders}{names}."
+    if warning := describe_low_limit(source.policies, source.target.vhost, source.tap_name):
+        yield warning

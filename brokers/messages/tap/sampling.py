@@ -10,8 +10,6 @@ from brokers.messages.tap.buffer import TokenBucket
 _MISSED_PER_SECOND: Final = 300
 _MISSED_IN_A_BURST: Final = 3000
 _GAP_S: Final = 5.0
-# Each gap costs two writes to the metadata store per binding.
-_GAP_PER_BINDING_S: Final = 0.2
 
 
 class Sampler:
@@ -23,15 +21,15 @@ class Sampler:
         self._resume_at = 0.0
         self._updated_at = clock.monotonic()
 
-    def should_unbind(self, missed: int, bindings: int, *, can_bind: bool = True) -> bool:
-        """`missed` is the tap's total so far. A gap lasts until a call with `can_bind`."""
+    def should_unbind(self, missed: int) -> bool:
+        """`missed` is the tap's total so far."""
         now = clock.monotonic()
         if self._is_unbound:
             self.unbound_s += now - self._updated_at
-            self._is_unbound = now < self._resume_at or not can_bind
+            self._is_unbound = now < self._resume_at
         elif self._allowance.spend(missed - self._missed) < 0:
             self._is_unbound = True
-            self._resume_at = now + max(_GAP_S, bindings * _GAP_PER_BINDING_S)
+            self._resume_at = now + _GAP_S
             # The traffic is known to be heavy, so the next sample is short.
             self._allowance = TokenBucket(_MISSED_PER_SECOND, _MISSED_PER_SECOND)
         self._missed = missed

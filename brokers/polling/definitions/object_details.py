@@ -156,6 +156,7 @@ def _encode_vhost_details(declared: BrokerDefinitions) -> dict[ObjectName, bytes
                 description=vhost.description or "",
                 default_queue_type=None if default_type == "undefined" else default_type,
                 readable=None if closed is None or vhost.name in declared.unsure else not shut,
+                is_traced=bool(vhost.tracing),
                 policies=None if shut or declared.policies is None else policies.get(vhost.name, ()),
                 operator_policies=None if shut or declared.operator_policies is None else operators.get(vhost.name, ()),
             )

@@ -142,18 +142,6 @@ class Channel:
     def delete_unused_exchange(self, exchange: bytes) -> None:
         self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x01", f.EXCHANGE_DELETE_OK)
 
-    def declare_internal_fanout(self, exchange: bytes, arguments: Table) -> None:
-        """Declare a transient, internal fanout exchange that RabbitMQ deletes with its last binding."""
-        names = f.encode_shortstr(exchange) + f.encode_shortstr(b"fanout")
-        request = b"\x00\x00" + names + b"\x0c" + f.encode_longstr(encode_table(arguments))
-        self.call(f.EXCHANGE_DECLARE, request, f.EXCHANGE_DECLARE_OK)
-
-    def delete_exchange(self, exchange: bytes) -> None:
-        self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x00", f.EXCHANGE_DELETE_OK)
-
-    def bind_exchange(self, destination: bytes, source: bytes, key: bytes, arguments: Table = ()) -> None:
-        self.call(f.EXCHANGE_BIND, _encode_binding(destination, source, key, arguments), f.EXCHANGE_BIND_OK)
-
     def unbind_exchange(self, destination: bytes, source: bytes, key: bytes, arguments: Table = ()) -> None:
         self.call(f.EXCHANGE_UNBIND, _encode_binding(destination, source, key, arguments), f.EXCHANGE_UNBIND_OK)
 

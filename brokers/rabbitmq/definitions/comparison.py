@@ -258,7 +258,7 @@ class _Comparer:
             elif "default_queue_type" not in kept and settings.get("default_queue_type") == default:
                 del settings["default_queue_type"]
             settings = settings if not self.target.is_broker else kept | settings
-        return {"name": record["name"], "tracing": settings.pop("tracing", None), "metadata": settings}
+        return {"name": record["name"], "metadata": settings}
 
     def _get_skip_reason(self, section: Section, record: Record) -> str:
         """Return the reason why a record should be left out of the import, or "" if there is none."""

@@ -217,6 +217,8 @@ def _read_section(
         )
     for key, count in ignored.items():
         reason = f"RabbitMQ’s import ignores this key.{_HINTS.get((section.name, key), '')}"
+        if section is VHOSTS and key == "tracing":
+            reason = "Warren’s import never enables or disables tracing."
         definitions.left_out.append(SkippedEntry(f"{quote_name(key)} in {_format_count(section, count)}", reason))
 
 
@@ -245,8 +247,6 @@ def _validate_record(section: Section, record: Record) -> None:
     if section is VHOSTS:
         get_vhost_tags(record)
         get_vhost_tags({"metadata": record["metadata"]})
-        if not isinstance(record.get("tracing", False), bool):
-            raise InvalidRecordError("“tracing” must be true or false.")
     elif section is BINDINGS and record["destination_type"] not in ("queue", "exchange"):
         raise InvalidRecordError("“destination_type” must be queue or exchange.")
     elif record.get("component") == "policy":

@@ -19,7 +19,7 @@ from brokers.rabbitmq.management.client import Management
 # Exporting a large broker's definitions takes longer than any poll.
 LIMITS: Final = Limits(connect=3.0, read=120.0, total=180.0, max_bytes=256 * 1024 * 1024)
 _EXCHANGE_KEYS: Final = ("vhost", "name", "type", "durable", "auto_delete", "internal", "arguments")
-_VHOST_COLUMNS: Final = "name,metadata,tracing,default_queue_type"
+_VHOST_COLUMNS: Final = "name,metadata,default_queue_type"
 
 
 def export_definitions(client: Client, vhost: str | None) -> dict[str, Any]:
@@ -100,14 +100,12 @@ def _add_internal_exchanges(document: dict[str, Any], exchanges: list[Record], v
 def _add_vhost_settings(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:
     """Add the vhost settings that are missing from RabbitMQ's own definitions export.
 
-    All versions omit the tracing flag, and versions before 3.13 also omit the vhost's metadata.
+    Versions before 3.13 omit the vhost's metadata.
     """
     for record in document.get("vhosts", ()) if vhost is None else [document]:
         row = live.get(vhost or record.get("name", ""), {})
         if not record.get("metadata") and isinstance(row.get("metadata"), dict):
             record["metadata"] = {key: value for key, value in row["metadata"].items() if value != "undefined"}
-        if vhost is None and row.get("tracing") is True:
-            record["tracing"] = True
 
 
 def _add_explicit_queue_types(document: dict[str, Any], live: Mapping[str, Record], vhost: str | None) -> None:

@@ -127,7 +127,7 @@ VHOSTS: Final = Section(
     kind="vhost",
     keys=("name",),
     defaults={"metadata": {}},
-    optional=frozenset({"description", "tags", "tracing"}),
+    optional=frozenset({"description", "tags"}),
 )
 PERMISSIONS: Final = Section(
     name="permissions",

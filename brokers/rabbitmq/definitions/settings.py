@@ -58,7 +58,6 @@ def get_vhost_settings(record: Record) -> dict[str, Any]:
     optional = {
         "default_queue_type": normalize_queue_type(metadata.get("default_queue_type")),
         "protected_from_deletion": metadata.get("protected_from_deletion"),
-        "tracing": record.get("tracing"),
     }
     description = record.get("description", metadata.get("description"))
     return {
@@ -76,7 +75,7 @@ def flatten_settings(section: Section, record: Record) -> dict[str, Any]:
     if section is USERS:
         return {"tags": sorted(set(record["tags"])), **record["limits"]}
     if section is VHOSTS:
-        return {"protected_from_deletion": False, "tracing": False, **get_vhost_settings(record)}
+        return {"protected_from_deletion": False, **get_vhost_settings(record)}
     if section is BINDINGS:
         return dict(record["arguments"])
     settings = {key: value for key, value in record.items() if key not in section.keys}
@@ -113,7 +112,7 @@ def diff_records(section: Section, old: Record, new: Record) -> tuple[Change, ..
 def list_non_default_settings(section: Section, record: Record) -> tuple[Change, ...]:
     """Return a Change for each setting of a new object that differs from the default."""
     settings = flatten_settings(section, record)
-    defaults = {**section.defaults, QUEUE_TYPE: "classic", "protected_from_deletion": False, "tracing": False}
+    defaults = {**section.defaults, QUEUE_TYPE: "classic", "protected_from_deletion": False}
     if section in (USERS, VHOSTS):
         defaults |= {"tags": [], "description": ""}
     shown = [

@@ -57,6 +57,11 @@ class BaseManagement:
         # A vhost that is being deleted is listed without its name.
         return deduplicate_objects([vhost for vhost in self._fetch_list(["vhosts"], Vhost) if vhost.name])
 
+    def list_traced_vhosts(self) -> set[str]:
+        """Return the vhosts that have tracing enabled on the node that answers. Each node has its own setting."""
+        vhosts = self._fetch_list(["vhosts"], Vhost, {"disable_stats": "true", "columns": "name,tracing"})
+        return {vhost.name for vhost in vhosts if vhost.tracing}
+
     def raise_if_proxy_mishandles_slashes(self, answer: BrokerResponse) -> None:
         """Raise ResponseError if a request failed because a proxy decodes or rejects %2F in URLs.
 

@@ -165,9 +165,6 @@ class Management(BaseManagement):
         bindings = self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
         return _omit_tap_bindings(bindings)
 
-    def list_bindings_to_exchange(self, vhost: str, name: str) -> list[Binding]:
-        return self._fetch_list(["exchanges", vhost, name, "bindings", "destination"], Binding, vhost=vhost)
-
     def list_policies(self, vhost: str | None = None) -> list[Policy]:
         return self._fetch_list(["policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)
 

@@ -16,7 +16,11 @@ from brokers.rabbitmq.http import response_errors
 from brokers.rabbitmq.http.client import Client, Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.urls import build_api_url, validate_path_segments
-from brokers.rabbitmq.operations.documents import build_body_to_recreate_object, patch_document
+from brokers.rabbitmq.operations.documents import (
+    build_body_to_recreate_object,
+    omit_unrequested_tracing,
+    patch_document,
+)
 from brokers.rabbitmq.operations.missing_end import find_missing_source_or_destination
 from brokers.rabbitmq.operations.operation import (
     OLDEST_VERSION,
@@ -118,12 +122,8 @@ class OperationCalls:
         if step.body is not None:
             return Change(operation, values, record, step.body)
         if record is not None and operation.is_edit:
-            return Change(
-                operation,
-                values,
-                record,
-                patch_document(operation, build_body_to_recreate_object(operation, record), values),
-            )
+            document = omit_unrequested_tracing(build_body_to_recreate_object(operation, record), values)
+            return Change(operation, values, record, patch_document(operation, document, values))
         values = operation.validate_input_with_defaults(values)
         return Change(operation, values, record, patch_document(operation, {}, values))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from copy import deepcopy
 from typing import Any, Final
 
@@ -23,6 +23,11 @@ def build_body_to_recreate_object(operation: Operation, record: Record) -> dict[
     if document.get("default_queue_type") == "undefined":
         del document["default_queue_type"]
     return document
+
+
+def omit_unrequested_tracing(document: Record, requested: Container[str]) -> dict[str, Any]:
+    """Each node has its own tracing flag, so sending back the one that was read could change another node's."""
+    return {key: value for key, value in document.items() if key != "tracing" or key in requested}
 
 
 def patch_document(operation: Operation, document: Record, values: Values) -> dict[str, Any]:

@@ -198,7 +198,8 @@ ONE_VHOST = (
     Field(
         name="tracing",
         label="Tracing",
-        says="Tracing copies every message to the `amq.rabbitmq.trace` exchange and slows the broker down.",
+        says="Tracing copies every message to the `amq.rabbitmq.trace` exchange and slows the broker down. "
+        "It can crash AMQP 1.0 sessions. In a cluster, a change reaches only the node that answers.",
         kind=FieldKind.FLAG,
         default=None,
     ),

@@ -7,7 +7,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from brokers.rabbitmq.operations.cascade import Cascade, find_cascading_deletions
-from brokers.rabbitmq.operations.documents import build_body_to_recreate_object, explain_why_not_restorable
+from brokers.rabbitmq.operations.documents import (
+    build_body_to_recreate_object,
+    explain_why_not_restorable,
+    omit_unrequested_tracing,
+)
 from brokers.rabbitmq.operations.lookups import get_binding_values
 from brokers.rabbitmq.operations.operation import Operation, Read, Record, Step, Values
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -40,7 +44,7 @@ def plan_undo(read: Read, operation: Operation, values: Values, record: Record |
         return UndoPlan((Step(inverse.name, {field.name: values[field.name] for field in inverse.fields}),))
     if operation.is_delete:
         return _plan_restore(read, inverse, values, record)
-    document = build_body_to_recreate_object(operation, record)
+    document = omit_unrequested_tracing(build_body_to_recreate_object(operation, record), body)
     if not operation.is_edit or json.dumps(document, sort_keys=True) == json.dumps(body, sort_keys=True):
         return UndoPlan()
     if "default_queue_type" in body:

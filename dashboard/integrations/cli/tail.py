@@ -6,15 +6,13 @@ import signal
 import sys
 import threading
 from argparse import Namespace
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.tap import MAX_DURATION_S
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, escape_for_terminal, print_json, print_to_stderr
-
-_SEE_TIMELINE = "If a binding disappeared during the tap, Warren’s timeline lists the safety copies."
 
 
 def run_remote_tail(client: Client, options: Namespace) -> int:
@@ -24,21 +22,16 @@ def run_remote_tail(client: Client, options: Namespace) -> int:
     return print_tail(client.get(f"{path}/plan", **target), client.stream_json_lines(path, target | body), options)
 
 
-def print_tail(
-    plan: Json,
-    events: Generator[Json, None, None],
-    options: Namespace,
-    get_safety_notice: Callable[[], str] = lambda: _SEE_TIMELINE,
-) -> int:
-    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap.
-
-    `get_safety_notice` is called if the tap ends without a last status.
-    """
+def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespace) -> int:
+    """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
     if options.duration > MAX_DURATION_S:
         raise CliError("--duration can be at most 1h.")
     _print_coverage(plan)
+    if command := plan.get("enable_command"):
+        print_to_stderr(f"To enable tracing, run on each node: {escape_for_terminal(command)}")
+        print_to_stderr(f"To undo it: {escape_for_terminal(plan['disable_command'])}")
     for risk in plan["risks"]:
-        print_to_stderr(f"Risk: {risk}")
+        print_to_stderr(f"Risk: {escape_for_terminal(risk)}")
     if options.dry_run or not plan["can_start"]:
         return int(not plan["can_start"])
     status = plan | {"state": "starting", "missed": 0}
@@ -58,9 +51,6 @@ def print_tail(
         missed = f", and missed at least {status['missed']:,}" if status["missed"] else ""
         print_to_stderr(f"Stopped. Printed {format_message_count(printed)}{missed}.")
         raise
-    finally:
-        if status["state"] == "running" and (notice := get_safety_notice()):
-            print_to_stderr(notice)
     if status["state"] != "ended":
         raise CliError("The connection to Warren ended, which stopped the tap.")
     return int(status["failed"] or bool(status["missed"]))
@@ -73,10 +63,6 @@ def _print_coverage(plan: Json) -> None:
 
 
 def _print_changes(before: Json, status: Json) -> None:
-    # Older servers send no notice.
-    notice = status.get("safety_notice")
-    if notice and (notice != before.get("safety_notice") or status["state"] == "ended"):
-        print_to_stderr(escape_for_terminal(notice))
     if status["state"] == "ended":
         print_to_stderr(escape_for_terminal(status["end_reason"]))
         if before["state"] == "running" or status["received"]:
@@ -103,7 +89,7 @@ def _describe_gaps(status: Json) -> str:
 
 @contextmanager
 def _interrupt_on_termination() -> Iterator[None]:
-    """Treat `timeout`, `docker stop` and a closed terminal like Ctrl-C, so that the tap unbinds first."""
+    """Treat `timeout`, `docker stop` and a closed terminal like Ctrl-C, so that the tap is audited as stopped."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

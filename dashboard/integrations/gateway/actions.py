@@ -13,7 +13,6 @@ from brokers.messages.peek.report import PeekReport
 from brokers.messages.queues.counts import fetch_live_counts
 from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.memory_budget import count_messages_that_fit
-from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.registry.models import Broker
@@ -67,19 +66,16 @@ def send_and_audit_broker_request(
     intent = {"names": dict(names), "body": _summarize_body_for_audit(route.action, body)}
     needs = None if permission else Role.ADMINISTRATOR
     try:
-        with (
-            act(
-                actor,
-                route.action,
-                needs=needs,
-                permission=permission,
-                broker=broker,
-                vhost=vhost,
-                subject=subject,
-                intent=intent,
-            ) as done,
-            release_taps(broker, vhost, route.action),
-        ):
+        with act(
+            actor,
+            route.action,
+            needs=needs,
+            permission=permission,
+            broker=broker,
+            vhost=vhost,
+            subject=subject,
+            intent=intent,
+        ) as done:
             if route.action in _EMPTIES:
                 check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])

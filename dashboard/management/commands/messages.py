@@ -25,7 +25,7 @@ from brokers.messages.publishing.publisher import PublishStatus
 from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.messages.reading.memory_budget import REORDERED
 from brokers.messages.reading.read_decision import PeekRefusedError
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
@@ -141,7 +141,7 @@ def _tail_messages(broker: Broker, options: Namespace) -> int:
             yield from chain.from_iterable(batches)
 
     plan = asdict(preview_tap(actor.rights, broker, target))
-    return print_tail(plan, iter_events(), options, session.copies.describe)
+    return print_tail(plan, iter_events(), options)
 
 
 def _run_copies_verb(broker: Broker, options: Namespace) -> None:

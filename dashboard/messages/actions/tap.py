@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Final
 
@@ -19,12 +18,11 @@ from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.errors import TapError
 from brokers.messages.tap import DEFAULT_DURATION_S
 from brokers.messages.tap.buffer import TapBuffer
-from brokers.messages.tap.due_check import LEASE_MS
+from brokers.messages.tap.firehose import TapTarget
 from brokers.messages.tap.plan import TapPlan, build_plan
-from brokers.messages.tap.release import ReleaseResponder
 from brokers.messages.tap.running import Tap
-from brokers.messages.tap.slots import acquire_slot, release_slot, remove_exchange
-from brokers.messages.tap.source import TapSource, TapTarget, require_taps_enabled
+from brokers.messages.tap.slots import LEASE_MS, acquire_slot
+from brokers.messages.tap.source import TapSource, require_taps_enabled
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -33,9 +31,7 @@ from dashboard.accounts.guards import RefusedError, require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.reveal import authorize_reveal
-from dashboard.messages.actions.tap_copies import MAX_KEPT, CopyKeeper
 
-_CLEANUP_S: Final = 15
 _ACCESS_INTERVAL_S: Final = 0.5
 
 logger = logging.getLogger(__name__)
@@ -78,7 +74,6 @@ class TapSession:
     def __init__(self, actor: Actor, request: TapRequest, reload_rights: Callable[[], Rights]) -> None:
         self.request = request
         self.buffer = TapBuffer()
-        self.copies = CopyKeeper(actor, request.broker, request.target.vhost)
         self.tap: Tap | None = None
         self.end_reason = ""
         self.error: Exception | None = None
@@ -93,7 +88,15 @@ class TapSession:
 
     @property
     def has_started(self) -> bool:
-        return self.tap is not None and self.tap.is_bound
+        return self.tap is not None and self.tap.has_started
+
+    def describe(self) -> TapPlan | None:
+        """Return what the tap shows at present, or None before it has a source."""
+        if self.tap is None:
+            return None
+        nodes = self.tap.firehose.nodes if self.tap.firehose else ()
+        may_name_nodes = self._actor.rights.can_see_whole_broker(self.request.broker.pk)
+        return build_plan(self.tap.source, nodes, may_name_nodes=may_name_nodes)
 
     def start(self) -> None:
         _running.add(self)
@@ -148,14 +151,12 @@ class TapSession:
         ) as done:
             try:
                 self.tap = self._prepare_tap()
-                slot = acquire_slot(self.request.broker, target.vhost, self.tap.source.tap_name)
-                with ExitStack() as cleanup:
-                    # These run last to first, however the tap ends.
-                    cleanup.callback(self.copies.keep, self.tap.custody)
-                    cleanup.callback(self.tap.finish)
-                    cleanup.callback(self._clean_up, self.tap, slot)
+                slot = acquire_slot(self.request.broker)
+                try:
                     with self.tap:
-                        self._supervise(self.tap, slot)
+                        self._supervise(slot)
+                finally:
+                    slot.release()
             except (TapError, BrokerError) as error:
                 if self.has_started:
                     done.add_details(received=self.buffer.received)
@@ -171,35 +172,17 @@ class TapSession:
         broker = self.request.broker
         target = self.request.target
         source = TapSource(broker, target)
-        tap = Tap(source, get_amqp_address(broker, target.vhost, source.node), self.buffer, self._stopping)
-        if not tap.plan.can_start:
-            raise TapError(tap.plan.refusal)
+        plan = build_plan(source)
+        if not plan.can_start:
+            raise TapError(plan.refusal)
         if self.request.reveal.strip() and self.load_reader().has_masking_rules:
             authorize_reveal(self._actor, broker, target.vhost, target.name, self.request.reveal, scope="live tap")
             self._is_revealed = True
-        return tap
+        return Tap(source, get_amqp_address(broker, target.vhost, source.node), self.buffer, self._stopping)
 
-    def _clean_up(self, tap: Tap, slot: Lease) -> None:
-        """If this fails, the slot's lease expires and a worker keeps trying."""
-        name = tap.source.tap_name
-        retry_s = _CLEANUP_S if tap.source.is_cluster and tap.is_bound else 0
-        vhost = self.request.target.vhost
-        if not tap.may_have_exchange or remove_exchange(self.request.broker, vhost, name, retry_s=retry_s):
-            release_slot(slot)
-        elif retry_s:
-            raise TapError(
-                "The tap was interrupted, and Warren is still trying to remove it. If its node is down, publishers "
-                f"may be getting nacks. To end those now, delete the exchange {name} through another node."
-            )
-
-    def _supervise(self, tap: Tap, slot: Lease) -> None:
-        releases = ReleaseResponder(tap, slot)
+    def _supervise(self, slot: Lease) -> None:
         renewed_at = 0.0
         while not self._stopping.wait(0.1):
-            releases.poll()
-            self.copies.keep(tap.custody)
-            if self.copies.counts.not_kept or self.copies.counts.kept >= MAX_KEPT:
-                raise TapError("The tap stopped, because Warren can’t archive more messages for it.")
             now = clock.monotonic()
             if not self.has_access():
                 raise TapError("The permission to watch these messages was revoked, or the session ended.")

@@ -13,16 +13,16 @@ import msgspec
 
 from brokers.core import clock
 from brokers.messages.content.decoding.body import BodyForm
+from brokers.messages.content.decoding.selection import BodyHints
 from brokers.messages.content.reading import Content, ContentReader
 from brokers.messages.scans.extract import extract_index_entry
 from brokers.messages.scans.query import match_entries
 from brokers.messages.tap.buffer import TappedMessage
 from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import NONE, decode_headers
+from brokers.rabbitmq.amqp.properties import NONE
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from dashboard.core.api.schemas import format_timestamp
 from dashboard.messages.actions.tap import TapSession
-from dashboard.messages.actions.tap_copies import find_queue_with_decoder
 
 # One read uses this much CPU time, so that heavy traffic can't occupy a web process.
 _READ_S: Final = 0.08
@@ -34,8 +34,7 @@ _STATUS_INTERVAL_S: Final = 5.0
 class TapStatus:
     """Each received message is shown, not matching, missed or still waiting.
 
-    For `unbound_s` seconds, the tap received nothing, to spare the broker. `safety_copies` and `not_kept` (None if
-    unknown) count the messages that may have reached only the tap, and `safety_notice` describes them.
+    For `unbound_s` seconds, the tap received nothing, to spare the broker.
     """
 
     state: Literal["starting", "running", "ended"]
@@ -49,9 +48,6 @@ class TapStatus:
     blind_spots: tuple[str, ...]
     end_reason: str
     failed: bool
-    safety_copies: int
-    not_kept: int | None
-    safety_notice: str
 
 
 class TapFeed:
@@ -90,7 +86,7 @@ class TapFeed:
         # Read this first, so that the counts of an ended tap are final.
         has_ended = session.ended.is_set()
         running: Literal["starting", "running"] = "running" if session.has_started else "starting"
-        copies = session.copies.counts
+        plan = session.describe()
         return TapStatus(
             state="ended" if has_ended else running,
             received=session.buffer.received,
@@ -99,27 +95,19 @@ class TapFeed:
             missed=session.buffer.missed,
             waiting=len(session.buffer),
             unbound_s=math.ceil(session.tap.sampler.unbound_s) if session.tap else 0,
-            summary=session.tap.plan.summary if session.tap else "",
-            blind_spots=session.tap.plan.blind_spots if session.tap else (),
+            summary=plan.summary if plan else "",
+            blind_spots=plan.blind_spots if plan else (),
             end_reason=session.end_reason if has_ended else "",
             failed=session.error is not None,
-            safety_copies=copies.kept,
-            not_kept=None if copies.has_uncounted else copies.not_kept,
-            safety_notice=copies.describe(),
         )
 
     def _choose_reader(self, reader: ContentReader, message: TappedMessage) -> ContentReader:
         """Decoding rules can name a queue, so an exchange's message is read as it would be in its queue."""
-        target = self.session.request.target
-        if target.kind == "queue" or self.session.tap is None or not reader.settings.decoders.rules:
+        if self.session.request.target.kind == "queue":
             return reader
-        key = message.delivery.routing_key.decode(errors="replace")
-        try:
-            headers = decode_headers(message.delivery.properties) or ()
-        except CodecError:
-            headers = ()
-        queues = self.session.tap.source.router.find_destination_queues(target.name, key, headers)
-        return replace(reader, queue=find_queue_with_decoder(reader, queues))
+        decoders = reader.settings.decoders
+        decoded = (name for name in sorted(message.queues) if decoders.select_decoder(BodyHints(queues=(name,))))
+        return replace(reader, queue=next(decoded, ""))
 
 
 def serialize_message(message: TappedMessage, content: Content) -> dict[str, Any]:

@@ -13,8 +13,8 @@ from ninja import Field, Query, Router, Schema
 from pydantic import AfterValidator
 
 from brokers.messages.tap import DEFAULT_DURATION_S, MAX_DURATION_S
+from brokers.messages.tap.firehose import TapTarget
 from brokers.messages.tap.plan import TapPlan
-from brokers.messages.tap.source import TapTarget
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_streaming_response, reload_rights
 from dashboard.accounts.guards import get_broker_or_404
@@ -58,7 +58,11 @@ class TapPreview(Schema):
     can_start: bool
     summary: str
     blind_spots: list[str] = Field(description="The messages that the tap can't see.")
-    risks: list[str] = Field(description="How the tap could still affect applications.")
+    risks: list[str] = Field(description="The cost of the tap or, if it can't start, of enabling tracing.")
+    enable_command: str = Field(
+        description="If tracing is off and the broker has had no AMQP 1.0 clients, the command to run on each node."
+    )
+    disable_command: str = Field(description="The command that undoes `enable_command`.")
 
 
 @router.get(f"{_PATH}/plan", operation_id="plan_tap", response=TapPreview, summary="Preview a live tap")
@@ -83,8 +87,7 @@ def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpR
     last one has the `state` `ended`, with `end_reason`, `failed` and the number of `missed` messages. If you
     can't keep up, the tap also stops copying at times, for a total of `unbound_s` seconds.
 
-    If Warren sees a copied binding disappear, `safety_copies` and `not_kept` (null if unknown) count the messages that
-    may have reached only the tap, and `safety_notice` describes them.
+    Only a stream can be watched unless tracing is enabled in the vhost. Warren never enables it.
 
     Closing the connection stops the tap.
     """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.core import clock
 from brokers.core.text.formats import format_per_second
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from brokers.metrics.current_values import get_metric_value
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind

@@ -12,7 +12,7 @@ from django.views.decorators.http import require_safe
 
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.tap import DEFAULT_DURATION_S
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
@@ -24,8 +24,7 @@ from dashboard.messages.views.tap_viewer import MAX_LISTED
 def tap_page(request: HttpRequest, broker_id: int, kind: Literal["queue", "exchange"]) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    skip_risky_routes = request.GET.get("routes") != "all"
-    target = TapTarget(request.GET.get("vhost", ""), kind, request.GET.get("name", ""), skip_risky_routes)
+    target = TapTarget(request.GET.get("vhost", ""), kind, request.GET.get("name", ""))
     require_vhost_access(rights, broker, target.vhost)
     may_reveal = rights.has_permission(Permission.REVEAL, broker.pk, target.vhost)
     context: dict[str, Any] = {

@@ -33,7 +33,6 @@ from dashboard.operations.actions.step_report import OperationTotals, State, get
 from dashboard.operations.actions.steps import StepRunner
 from dashboard.operations.queries.effects import (
     describe_collected_messages,
-    describe_running_taps,
     describe_whether_undo_is_possible,
 )
 from dashboard.operations.queries.losses import find_losses
@@ -97,7 +96,6 @@ def run_bulk_operation(
         losses = tuple(loss for _, _, own in counted for loss in own)
         vhosts = {steps[0].values["vhost"] for _, steps, _ in counted}
         collected = (note for broker, steps, _ in counted for note in describe_collected_messages(broker, steps))
-        taps = {note for broker, steps, _ in counted for note in describe_running_taps(broker, steps)}
         preview = Preview(
             DestructiveAction.BULK_OPERATION,
             tuple({broker.pk: broker for broker, _, _ in counted}.values()),
@@ -105,7 +103,7 @@ def run_bulk_operation(
             title=selection.title,
             losses=losses,
             typed=str(len(selection.keys)) if operation.loses_messages or losses else "",
-            notes=(*selection.notes, *effects.describe_deletions(), *collected, *taps),
+            notes=(*selection.notes, *effects.describe_deletions(), *collected),
             undo=describe_whether_undo_is_possible(operation) + effects.describe_unrestorable_objects(),
             always=True,
             vhost=vhosts.pop() if len(vhosts) == 1 else "",

@@ -31,7 +31,6 @@ from dashboard.operations.queries.effects import (
     describe_deletion_side_effects,
     describe_ignored_default_queue_type,
     describe_policy_caveats,
-    describe_running_taps,
     describe_whether_undo_is_possible,
 )
 from dashboard.operations.queries.losses import DELETES_ON_REQUEST, find_losses, find_side_effect_losses
@@ -217,7 +216,6 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
     notes += tuple(describe_collected_messages(counter.broker, [step]))
-    notes += tuple(describe_running_taps(counter.broker, [step]))
     notes += tuple(describe_missing_dead_letter_exchanges(counter.calls, [step]))
     counted = replace(_build_bare_preview(counter.broker, step, change, find_losses(counter, [step])), notes=notes)
     drops_messages = any(not loss.is_route for loss in counted.losses)

@@ -8,7 +8,6 @@ from typing import Any, Final, Self
 
 from brokers.core import clock
 from brokers.messages.scans.job import discard_scans
-from brokers.messages.tap.release import release_taps
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, UnreachableError
 from brokers.rabbitmq.operations.calls import (
     Change,
@@ -17,7 +16,7 @@ from brokers.rabbitmq.operations.calls import (
     compute_state_digest,
     may_have_reached_broker,
 )
-from brokers.rabbitmq.operations.documents import build_body_to_recreate_object
+from brokers.rabbitmq.operations.documents import build_body_to_recreate_object, omit_unrequested_tracing
 from brokers.rabbitmq.operations.operation import InvalidValuesError, Operation, Step, describe_changed_object
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
@@ -91,18 +90,17 @@ class StepRunner:
         change = self.calls.prepare_change(step)
         check_change_is_safe(self.broker, change)
         undo = self.calls.plan_undo(change).steps if with_undo else ()
-        with release_taps(self.broker, change.values.get("vhost", ""), step.operation):
-            # The count comes last, so that as little time as possible passes before the call.
-            losses, deleted = self._verify_loss_was_confirmed(step)
-            row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
-            try:
-                self._send_change(change, losses, row)
-            except OutcomeUnknownError as error:
-                self._wait_until_change_is_applied(change, step, row, error)
-            except BrokerError:
-                row.delete()
-                delete_affected_object_records(self.entry_id, position)
-                raise
+        # The count comes last, so that as little time as possible passes before the call.
+        losses, deleted = self._verify_loss_was_confirmed(step)
+        row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
+        try:
+            self._send_change(change, losses, row)
+        except OutcomeUnknownError as error:
+            self._wait_until_change_is_applied(change, step, row, error)
+        except BrokerError:
+            row.delete()
+            delete_affected_object_records(self.entry_id, position)
+            raise
         self._record_changes_in_audit_log(change, row)
         if step.operation in {"queue.purge", "queue.delete"}:
             # The scan would still show the deleted messages.
@@ -255,8 +253,7 @@ class StepRunner:
             row.state, row.problem = State.UNKNOWN, _INTERRUPTED
             row.save()
             return row
-        with release_taps(self.broker, change.values.get("vhost", ""), step.operation):
-            self.calls.send(change)
+        self.calls.send(change)
         self._record_changes_in_audit_log(change, row)
         return self._mark_audit_step_done(row)
 
@@ -269,7 +266,9 @@ def _get_settings_before_and_after(change: Change) -> tuple[dict[str, Any] | Non
         return None, None
     # The operation that creates an object defines which fields are settings.
     creator = OPERATIONS[operation.undo] if operation.is_delete else operation
-    before = None if change.record is None else build_body_to_recreate_object(creator, change.record)
+    before = None
+    if change.record is not None:
+        before = omit_unrequested_tracing(build_body_to_recreate_object(creator, change.record), change.body)
     before, after = (
         None if document is None else {key: value for key, value in document.items() if key not in {"name", "vhost"}}
         for document in (before, None if operation.is_delete else change.body)

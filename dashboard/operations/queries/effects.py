@@ -5,11 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.auto_scans.collected import load_collected_counts
-from brokers.messages.tap.release import UNBINDING_OPERATIONS
-from brokers.messages.tap.slots import list_tapped_vhosts
 from brokers.rabbitmq.definitions.export import fetch_default_queue_type
 from brokers.rabbitmq.definitions.settings import normalize_queue_type
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
@@ -44,13 +41,6 @@ def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterat
             f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it archived from "
             f"{format_name_list(sorted(kept))}. Delete archived messages under Dead letters."
         )
-
-
-def describe_running_taps(broker: Broker, steps: Sequence[Step]) -> Iterator[str]:
-    """Yield a warning if the steps remove bindings that a live tap may have copied."""
-    vhosts = {step.values["vhost"] for step in steps if step.operation in UNBINDING_OPERATIONS}
-    if vhosts and vhosts & list_tapped_vhosts(broker.pk, clock.now_ms()):
-        yield "Someone is watching messages live in this vhost. Warren pauses the tap during this change."
 
 
 def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> Iterator[str]:

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.messages.tap.release import UNBINDING_OPERATIONS
 from brokers.rabbitmq.operations.calls import OperationCalls, validate_operation_input
 from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.lookups import get_binding_identity
@@ -55,7 +54,7 @@ def find_side_effects(calls: OperationCalls, steps: Sequence[Step], effects: Sid
     """
     by_vhost: dict[str, list[Step]] = defaultdict(list)
     for step in steps:
-        if step.operation in UNBINDING_OPERATIONS:
+        if step.operation in {"queue.delete", "exchange.delete", "binding.delete"}:
             by_vhost[step.values["vhost"]].append(step)
     effects = effects or SideEffects()
     for vhost, own_steps in by_vhost.items():

@@ -61,7 +61,6 @@ class TapStart(msgspec.Struct, frozen=True, tag_field="op", tag="tap_start"):
     kind: Literal["queue", "exchange"]
     name: Annotated[str, Meta(max_length=255)]
     reveal: str = ""
-    skip_risky_routes: bool = False
 
 
 class TapRead(msgspec.Struct, frozen=True, tag_field="op", tag="tap_read"):

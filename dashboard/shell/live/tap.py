@@ -14,7 +14,7 @@ from django.http import Http404
 from django.utils import timezone
 
 from brokers.core.thread_pool import ThreadPool
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.messages.actions.tap import TapRequest, TapSession
@@ -110,7 +110,7 @@ class SocketTap:
         actor = self._load_actor()
         broker = get_broker_or_404(actor.rights, start.broker)
         require_vhost_access(actor.rights, broker, start.vhost)
-        target = TapTarget(start.vhost, start.kind, start.name, start.skip_risky_routes)
+        target = TapTarget(start.vhost, start.kind, start.name)
         request = TapRequest(broker, target, reveal=start.reveal)
         return TapSession(actor, request, lambda: self._load_actor().rights)
 

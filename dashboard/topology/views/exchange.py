@@ -51,7 +51,7 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         and not name.startswith("amq.")
         and can_run_operation(rights, OPERATIONS["exchange.delete"], broker.pk, vhost),
         "may_set_policy": bool(name) and can_run_operation(rights, OPERATIONS["policy.set"], broker.pk, vhost),
-        "may_watch": bool(name) and rights.has_permission(Permission.PEEK, broker.pk, vhost),
+        "may_watch": rights.has_permission(Permission.PEEK, broker.pk, vhost),
         "may_publish": rights.has_permission(Permission.REPLAY, broker.pk, vhost),
     }
     return render(

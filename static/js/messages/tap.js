@@ -26,12 +26,6 @@ function showCoverage({ summary, blind_spots: blindSpots }) {
   list.replaceChildren(...items);
 }
 
-function showSafetyCopies({ safety_notice: notice, safety_copies: count }) {
-  find("copies").hidden = !notice;
-  find("copies-link").hidden = !count;
-  setText(find("copies-notice"), notice ?? "");
-}
-
 function showCounts(status, isSearching) {
   const { received = 0, not_matching: notMatching, waiting, missed, failed, unbound_s: unboundS } = status;
   const counts = [`${format(received)} received`];
@@ -87,8 +81,7 @@ class TapPage {
     this.#pending = fields;
     showError("");
     this.#send = attachTap({ frame: (frame) => this.#handleFrame(frame), lost: (reason) => this.#fail(reason) });
-    const typed = { broker: Number(fields.broker), skip_risky_routes: Boolean(fields.skip_risky_routes) };
-    this.#send({ op: "tap_start", id: this.#id, ...fields, ...typed });
+    this.#send({ op: "tap_start", id: this.#id, ...fields, broker: Number(fields.broker) });
     this.#read();
     this.#render();
     find("pause").focus();
@@ -117,7 +110,6 @@ class TapPage {
     this.#search.disabled = Boolean(this.#pending);
     if (status.failed) showError(status.end_reason);
     showCoverage(status);
-    showSafetyCopies(status);
     setText(find("footer"), `Stops in ${duration(frame.seconds_left)}. ${frame.rate}`);
     this.#render();
     if (status.state !== "ended" || frame.searching || (status.waiting && !this.#isPaused)) this.#read();

@@ -40,7 +40,7 @@ from brokers.topology.retry import plan_retry
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.topology import actions as retries
-from tests.messages.tap.support import read_bodies, watch
+from tests.messages.tap.support import read_bodies, set_tracing, watch
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, replay
@@ -111,6 +111,7 @@ class Features:
 
     def watch_live(self) -> None:
         self.shop.channel.queue_bind("work", "amq.topic", "order.*")
+        set_tracing(self.broker, self.vhost)
         with watch(self.row, self.vhost) as session:
             self.shop.channel.basic_publish("amq.topic", "order.new", b"1")
             assert read_bodies(session, 1) == [b"1"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.messages.tap.support import declare_orders
+from tests.messages.tap.support import declare_orders, set_tracing
 from tests.support.messages.dead_letters import register_test_broker
 
 
@@ -14,5 +14,7 @@ def here(broker):
 
 
 @pytest.fixture
-def channel(amqp):
+def channel(broker, vhost, amqp):
+    """A channel in a vhost that an operator traces."""
+    set_tracing(broker, vhost)
     return declare_orders(amqp.channel())

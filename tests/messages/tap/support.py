@@ -5,20 +5,17 @@ from __future__ import annotations
 import subprocess
 import sys
 import threading
-import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from urllib.parse import quote
 
 import pika
 
-from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from dashboard.accounts.audit import ActionSource, Actor, get_command_line_actor
 from dashboard.accounts.rights import load_rights
 from dashboard.messages.actions.tap import TapRequest, TapSession
 from dashboard.messages.actions.tap_feed import TapFeed
-from tests.support.messages.archive import read_body
 from tests.support.waiting import scale_timeout, wait_until
 
 
@@ -29,6 +26,10 @@ def declare_orders(channel, **arguments):
     channel.queue_bind("work", "orders", "order.*")
     channel.confirm_delivery()
     return channel
+
+
+def set_tracing(broker, vhost, *, on=True):
+    broker.api("PUT", f"vhosts/{quote(vhost, safe='')}", {"tracing": on})
 
 
 def set_policy(broker, vhost, definition, *, name="all", pattern=".*", priority=5):
@@ -43,7 +44,7 @@ def list_tap_queues(broker, vhost):
 
 def list_tap_bindings(broker, vhost):
     bindings = [one for one in broker.api("GET", f"bindings/{vhost}") if one["destination"].startswith("warren.tap.")]
-    return sorted((one["source"], one["routing_key"]) for one in bindings if one["destination_type"] == "exchange")
+    return sorted((one["source"], one["routing_key"]) for one in bindings if one["source"])
 
 
 def list_leftovers(broker, vhost):
@@ -62,40 +63,8 @@ def publish(channel, exchange, key, body=b"", headers=None):
     return "confirmed"
 
 
-@contextmanager
-def publish_numbers(broker, vhost, first=0):
-    """Keep publishing to `orders`, and yield the outcomes by body."""
-    outcomes = {}
-    stopping = threading.Event()
-
-    def run():
-        with broker.connect(vhost) as connection:
-            channel = connection.channel()
-            channel.confirm_delivery()
-            while not stopping.wait(0.005):
-                body = b"%d" % (first + len(outcomes))
-                outcomes[body] = publish(channel, "orders", "order.new", body)
-
-    with ThreadPoolExecutor() as pool:
-        publishing = pool.submit(run)
-        try:
-            yield outcomes
-        finally:
-            stopping.set()
-        publishing.result()
-
-
-def wait_for_publishes(outcomes):
-    goal = len(outcomes) + 20
-    wait_until(lambda: len(outcomes) >= goal, 30, "more messages are published")
-
-
 def drain(channel, queue):
     return list(iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None))
-
-
-def read_safety_copies():
-    return [read_body(row) for row in get_safety_copies().order_by("pk")]
 
 
 def as_member(user):
@@ -151,7 +120,6 @@ class Publisher:
 
     def __init__(self, amqp_url, vhost):
         self.counts = Counter()
-        self.nacked_at = []
         self._unconfirmed = set()
         self._is_stopping = False
         parameters = pika.URLParameters(amqp_url)
@@ -200,4 +168,3 @@ class Publisher:
             self.counts["confirmed"] += len(tags)
         else:
             self.counts["nacked"] += len(tags)
-            self.nacked_at.append(time.monotonic())

@@ -18,9 +18,8 @@ from tests.messages.tap.support import (
     list_leftovers,
     list_tap_bindings,
     publish,
-    publish_numbers,
     run_tail,
-    wait_for_publishes,
+    set_tracing,
 )
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.builders import PASSWORD
@@ -63,7 +62,7 @@ def add_member(server, vhost):
 
 def start(page):
     page.get_by_role("link", name="Watch live").click()
-    expect(page.get_by_text("If anyone deletes a binding")).to_be_visible()
+    expect(page.get_by_text("Routing is not affected")).to_be_visible()
     page.get_by_role("button", name="Start watching").click()
     expect(page.locator("#tap-state")).to_have_text("Watching")
 
@@ -192,7 +191,7 @@ def test_tail_prints_json_lines_that_can_be_published(server, any_broker, vhost,
     remote = {"WARREN_URL": server.url, "WARREN_TOKEN": server.token()} if is_remote else {}
     options = "--count=2", "--search=order:7*"
     with run_tail(server, "shop", vhost, "work", *options, stdout=subprocess.PIPE, **remote) as tail:
-        assert "default exchange" in tail.preamble
+        assert "dead-letters to this queue" in tail.preamble
         assert "Risk: " in tail.preamble
         publish_order(channel, 6)
         publish_order(channel, 7)
@@ -213,49 +212,23 @@ def test_tail_prints_json_lines_that_can_be_published(server, any_broker, vhost,
     wait_until(lambda: not list_leftovers(any_broker, vhost), 20, "the tap ends with its command")
 
 
-def test_page_includes_risky_routes_after_a_warning_and_reports_copies(page, server, any_broker, vhost, channel):
-    channel.exchange_declare("guarded", arguments={"alternate-exchange": "amq.fanout"})
-    channel.queue_bind("work", "guarded", "k")
+def test_page_and_command_explain_how_to_enable_tracing(page, server, any_broker, vhost, channel):
+    set_tracing(any_broker, vhost, on=False)
     sign_in_page(page, server)
     page.goto(f"{server.url}/brokers/1/queue/live?vhost={vhost}&name=work")
-    page.get_by_role("button", name="Start watching").click()
-    expect(page.locator("#tap-state")).to_have_text("Watching")
-    assert list_tap_bindings(any_broker, vhost) == [("orders", "order.*")]
-    page.get_by_role("button", name="Stop", exact=True).click()
-    page.get_by_role("link", name="Include risky routes").click()
-    expect(page.get_by_text("Risky routes are included")).to_be_visible()
-    page.get_by_role("button", name="Start watching").click()
-    expect(page.locator("#tap-state")).to_have_text("Watching")
-    assert ("guarded", "k") in list_tap_bindings(any_broker, vhost)
-    unbind_during_traffic(any_broker, vhost, channel)
-    expect(page.locator("#tap-copies")).to_contain_text("Some may be duplicates")
+    expect(page.get_by_text("Tracing is off in this vhost")).to_be_visible()
+    expect(page.get_by_role("link", name="Peek at waiting messages")).to_be_visible()
     assert find_axe_violations(page) == []
-    page.goto(server.url + page.get_by_role("link", name="View the archive").get_attribute("href"))
-    expect(page.locator(".archive")).to_contain_text("Kept by a live tap")
+    command = [sys.executable, str(server.root / "manage.py"), "messages", "tail", "shop", vhost, "work"]
+    for remote in ({}, {"WARREN_URL": server.url, "WARREN_TOKEN": server.token()}):
+        tail = subprocess.run(command, env=server.environment | remote, capture_output=True, text=True, check=False)
+        assert (tail.returncode, tail.stdout) == (1, "")
+        assert "Tracing is off in this vhost" in tail.stderr
+        # Other tests may have used AMQP 1.0 on this broker.
+        for text in (page.content(), tail.stderr):
+            assert (f"trace_on -p {vhost}" in text) == (f"trace_off -p {vhost}" in text) == ("Leave" not in tail.stderr)
 
-
-def unbind_during_traffic(broker, vhost, channel):
-    with publish_numbers(broker, vhost) as outcomes:
-        wait_for_publishes(outcomes)
-        channel.queue_unbind("work", "orders", "order.*")
-        wait_for_publishes(outcomes)
-
-
-@pytest.mark.parametrize("is_remote", [False, True])
-def test_tail_reports_safety_copies(server, any_broker, vhost, channel, is_remote):
-    remote = {"WARREN_URL": server.url, "WARREN_TOKEN": server.token()} if is_remote else {}
-    with run_tail(server, "shop", vhost, "work", "--duration=8s", **remote) as tail:
-        unbind_during_traffic(any_broker, vhost, channel)
-        if not is_remote:
-            tail.send_signal(signal.SIGTERM)
-        assert "Some may be duplicates" in tail.communicate(timeout=scale_timeout(30))[1]
-
-
-@pytest.mark.parametrize("path", ["bindings/{}/e/orders/q/work/order.*", "queues/{}/work"])
-def test_gateway_releases_a_tap_in_another_process(server, vhost, channel, path):
-    api = server.api(server.token())
-    with run_tail(server, "shop", vhost, "orders", "--exchange") as tail:
-        api.delete(f"{server.url}/rabbitmq/shop/api/{path.format(vhost)}").raise_for_status()
-        assert publish(channel, "orders", "order.new") == "returned"
-        tail.send_signal(signal.SIGTERM)
-        assert tail.wait(scale_timeout(30)) == 130
+    set_tracing(any_broker, vhost)
+    page.get_by_role("link", name="Check again").click()
+    page.get_by_role("button", name="Start watching").click()
+    expect(page.locator("#tap-state")).to_have_text("Watching")

@@ -17,6 +17,7 @@ import requests
 
 from brokers.rabbitmq.own_queues import TAP_CONNECTION_NAME, TAP_CONSUMER_TAG, TAP_PREFIX
 from dashboard.core.config.data_folder import DATABASE
+from tests.messages.tap.support import set_tracing
 from tests.support.messages.outcomes import repeating
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
 from tests.support.waiting import scale_timeout, wait_until
@@ -41,6 +42,7 @@ def node(request, tmp_path):
         running = run_own_broker(request.param, tmp_path / "node", plugins=["rabbitmq_event_exchange"])
     with running as broker:
         broker.add_vhost(VHOST)
+        set_tracing(broker, VHOST)
         # Warren would report the permissions of this unused user of the production profile.
         broker.delete_user("warren-messages")
         yield broker
@@ -145,7 +147,7 @@ def test_taps_leave_only_audit_entries(node, make_dashboard):
             # Some detectors run only every few minutes.
             query(server, "UPDATE problems_detectorrecord SET due_ms = 0")
             page = sign_in(server).get(
-                f"{server.url}/brokers/1/exchange?vhost={VHOST}&name=dlx", timeout=scale_timeout(60)
+                f"{server.url}/brokers/1/exchange?vhost={VHOST}&name=amq.rabbitmq.trace", timeout=scale_timeout(60)
             )
             assert page.ok
             assert TAP_PREFIX not in page.text
@@ -166,4 +168,4 @@ def test_taps_leave_only_audit_entries(node, make_dashboard):
         assert [one for one in problems if one[0] != "notice" or not one[1].startswith(SETUP_ADVICE)] == []
         for rows in (problems, usage, query(server, "SELECT name, detail FROM registry_brokerobject")):
             assert not re.search(rf"warren\\*\.tap\\*\.|{TAP_CONNECTION_NAME}", repr(rows))
-        assert not [row for row in usage if row[0] == "bind_from" and row[1] in {"orders", "dlx"}]
+        assert not [row for row in usage if row[0] == "bind_from" and row[1] == "amq.rabbitmq.trace"]

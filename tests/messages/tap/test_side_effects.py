@@ -11,22 +11,25 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from brokers.messages.tap import consumer, slots, source
+from brokers.messages.tap import consumer, slots
 from brokers.messages.tap import queue as tap_queue
 from brokers.registry.services import BrokerInput, add_broker
+from dashboard.accounts.rights import Role
 from tests.messages.tap.support import (
     Publisher,
+    as_member,
     declare_orders,
     list_leftovers,
     list_tap_bindings,
     list_tap_queues,
     publish,
     read_bodies,
-    read_safety_copies,
     run_tail,
     set_policy,
+    set_tracing,
     watch,
 )
+from tests.support.builders import make_user
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
@@ -54,9 +57,10 @@ def node(request, tmp_path_factory):
 
 
 @contextmanager
-def open_vhost(node, **catch_all):
+def open_vhost(node, *, is_traced=True, **catch_all):
     """Yield a vhost and a channel. A catch-all policy nacks and dead-letters, except on the queues named below."""
     vhost = node.make_vhost()
+    set_tracing(node, vhost, on=is_traced)
     set_policy(node, vhost, CATCH_ALL | catch_all)
     set_policy(node, vhost, {"max-length": 10**6}, name="apps", pattern="^(app|dead|work|wait)", priority=6)
     try:
@@ -103,7 +107,7 @@ def play(node, here, seed, *, tapped):
     """Return each publish's outcome, each queue's messages, and the taps. Nobody reads the taps meanwhile."""
     rng = random.Random(seed)
     overflow = rng.choice(["reject-publish", "reject-publish-dlx", "drop-head"])
-    with open_vhost(node, overflow=overflow) as (vhost, channel), ExitStack() as stack:
+    with open_vhost(node, is_traced=tapped, overflow=overflow) as (vhost, channel), ExitStack() as stack:
         declare_topology(channel, rng)
         channel.confirm_delivery()
         targets = dict.fromkeys([*QUEUES, "dead"], "queue") | dict.fromkeys(EXCHANGES, "exchange") if tapped else {}
@@ -133,9 +137,8 @@ def test_generated_topologies_behave_the_same_with_taps(node, monkeypatch, caplo
     for seed in range(20):
         outcomes, held, taps = play(node, here, seed, tapped=True)
         assert (outcomes, held) == play(node, here, seed, tapped=False)[:2], seed
-        for name in {"app0", "app1", "dead"} & set(taps):
-            if not taps[name].tap.source.selection.skipped:
-                assert sorted(read_bodies(taps[name], 0)) == held[name], (seed, name)
+        for name in ("app0", "app1"):
+            assert sorted(read_bodies(taps[name], 0)) == held[name], (seed, name)
         totals.update(outcomes)
         totals.update(taps=len(taps), copies=sum(tap.buffer.received for tap in taps.values()))
         totals.update(dead_letters=len(held.pop("dead")), deliveries=sum(map(len, held.values())))
@@ -160,47 +163,6 @@ def test_federation_does_not_start(node, monkeypatch, is_guarded):
         node.api("DELETE", f"parameters/federation-upstream/{vhost}/up")
 
 
-@pytest.mark.parametrize("is_guarded", [True, False])
-def test_message_that_is_held_in_a_dead_letter_cycle_stays(node, monkeypatch, is_guarded):
-    if not is_guarded:
-        monkeypatch.setattr(source, "find_cycle_bindings", lambda *_: frozenset())
-    with open_vhost(node) as (vhost, channel):
-        expiring = {"x-queue-type": "quorum", "x-message-ttl": 10}
-        declare_orders(channel, **expiring, **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "wait"})
-        safely = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-        back = {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "retry"}
-        channel.queue_declare("wait", durable=True, arguments=expiring | safely | back)
-        with watch(register_test_broker(node), vhost) as session:
-            channel.queue_bind("work", "amq.direct", "retry")
-            time.sleep(7)  # until the next full check
-            publish(channel, "orders", "order.new")
-
-            def has_expected_counts():
-                held = node.api("GET", f"queues/{vhost}/wait").get("messages")
-                return (held, session.buffer.received) == ((1, 1) if is_guarded else (0, 2))
-
-            wait_until(has_expected_counts, 30, "the message is held, or else passed to the tap")
-            time.sleep(6)  # The next statistics must show the same.
-            assert has_expected_counts()
-
-
-def test_removed_binding_is_followed_during_confirmed_publishing(node):
-    with open_vhost(node) as (vhost, channel):
-        declare_orders(channel)
-        with watch(register_test_broker(node), vhost), Publisher(node.amqp, vhost) as publisher:
-            channel.queue_unbind("work", "orders", "order.*")
-            began = time.monotonic()
-            publisher.wait_for("returned", 1)
-            delay = time.monotonic() - began
-            assert not list_tap_bindings(node, vhost)
-        counts = publisher.counts
-        not_returned = counts["published"] - counts["returned"] - count(channel, "work")
-    print(node.version, f"binding removed: {dict(counts)}, {not_returned} not returned within {delay:.2f} s")
-    assert not counts["nacked"]
-    assert not_returned < 3000
-    assert len(read_safety_copies()) >= not_returned
-
-
 def test_starting_and_stopping_causes_no_nack(node):
     here = register_test_broker(node)
     with open_vhost(node) as (vhost, channel):
@@ -220,7 +182,6 @@ def test_stalled_viewer_makes_the_tap_unbind_between_samples(node):
             wait_until(lambda: not list_tap_bindings(node, vhost), 120, "the tap unbinds")
             wait_until(lambda: list_tap_bindings(node, vhost), 30, "the tap binds again")
         assert session.tap.sampler.unbound_s >= 5
-        assert not session.tap.source.interrupted
         assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
 
 
@@ -270,45 +231,33 @@ def test_killed_or_frozen_warren_leaves_nothing(node, make_dashboard):
             print(node.version, f"{number.name}: {dict(counts)}, queue gone after {delay:.1f} s")
             assert channel.queue_purge("work").method.message_count == counts["published"]
             assert (counts["returned"], count(channel, "dead"), list_tap_bindings(node, vhost)) == (0, 0, [])
-            # Only messages that are in flight while RabbitMQ deletes a bound queue can be nacked.
-            assert counts["nacked"] <= (0 if number in {signal.SIGTERM, signal.SIGHUP} else 200)
+            assert not counts["nacked"]
 
 
 @pytest.mark.faults
-@pytest.mark.parametrize(
-    ("version", "also_killed"),
-    [(VERSIONS[0], "nothing"), (VERSIONS[-1], "nothing"), (VERSIONS[-1], "the command"), (VERSIONS[-1], "the API")],
-)
-def test_publishers_recover_from_the_loss_of_the_taps_node(version, also_killed, tmp_path, make_dashboard):
+@pytest.mark.parametrize("version", [VERSIONS[0], VERSIONS[-1]])
+def test_cluster_shows_which_nodes_trace_and_survives_the_loss_of_the_taps_node(version, tmp_path):
     cluster = LocalCluster(tmp_path / "cluster", version)
     try:
         first = cluster.start(3)
         vhost = first.make_vhost()
         channel = declare_orders(first.connect(vhost).channel(), **{"x-queue-type": "quorum"})
-        settings = first.warren_settings
-        if also_killed == "the API":
-            third = cluster.nodes[2]
-            settings |= {"management_url": third.management, "amqp_urls": [f"amqp://127.0.0.1:{third.amqp_port}"]}
-        with run_warren(make_dashboard, settings) as server, run_tail(server, "shop", vhost, "work") as tail:
-            assert "the tap’s node fails" in tail.preamble
-            assert [queue["node"] for queue in list_tap_queues(first, vhost)] == [cluster.nodes[2].node]
-            with Publisher(first.amqp, vhost) as publisher:
-                publisher.wait_for("confirmed", 5000)  # until the first poll has found the other nodes
-                if also_killed == "the command":
-                    tail.send_signal(signal.SIGSTOP)
-                cluster.kill(3)
-                if also_killed == "the command":
-                    tail.kill()
-                assert tail.wait(scale_timeout(60))
-                publisher.wait_for("confirmed", 3000)
-        times = publisher.nacked_at or [0]
-        print(
-            version,
-            f"killed the node and {also_killed}: {dict(publisher.counts)}, nacks for {times[-1] - times[0]:.2f} s",
+        set_tracing(first, vhost)
+        third = cluster.nodes[2]
+        here = add_broker(
+            BrokerInput(name="shop", **first.warren_settings, amqp_urls=(f"amqp://127.0.0.1:{third.amqp_port}",))
         )
-        assert count(channel, "work") == publisher.counts["published"]
-        assert not list_tap_bindings(first, vhost)
-        assert publisher.counts["nacked"] < (10_000 if also_killed == "nothing" else 60_000)
+        member = make_user("olga", (Role.ADMINISTRATOR, here, vhost))
+        with watch(here, vhost) as session, watch(here, vhost, **as_member(member)) as limited:
+            assert {queue["node"] for queue in list_tap_queues(first, vhost)} == {third.node}
+            with Publisher(first.amqp, vhost) as publisher:
+                wait_until(lambda: session.buffer.received and limited.buffer.received, 20, "copies arrive")
+                assert session.describe().blind_spots[1].endswith(f"1 of 3 nodes: {cluster.nodes[0].node}.")
+                assert limited.describe().blind_spots[1].endswith("1 of 3 nodes.")
+                cluster.kill(3)
+                assert session.ended.wait(scale_timeout(60))
+                publisher.wait_for("confirmed", 3000)
+        assert publisher.counts["published"] == publisher.counts["confirmed"] == count(channel, "work")
         cluster.restart(3)
         wait_until(lambda: not list_leftovers(first, vhost), 60, "the tap's queue is gone")
     finally:

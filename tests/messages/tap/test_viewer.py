@@ -7,7 +7,7 @@ import pytest
 
 from brokers.core.clock import now_s
 from brokers.messages.content.models import MaskingRule
-from brokers.messages.tap.source import TapTarget
+from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.tap import TapRequest, TapSession
