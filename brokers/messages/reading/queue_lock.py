@@ -84,7 +84,6 @@ class QueueLock:
         self._must_keep_limit = bool(row.policy and row.interruptions)
         # Whether RabbitMQ may have sent messages that this lock's holder hasn't acked or requeued.
         self.holds_messages = False
-        self.read_began_at = clock.monotonic()
 
     @property
     def interruptions(self) -> int:
@@ -99,7 +98,6 @@ class QueueLock:
     def begin_read(self) -> Iterator[None]:
         """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`."""
         self.holds_messages = True
-        self.read_began_at = clock.monotonic()
         self._row.interruptions += 1
         if self._row.policy:
             # The cleanup after a crash needs to know.

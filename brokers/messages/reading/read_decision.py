@@ -38,8 +38,6 @@ from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
-# A read that takes longer checks the queue's policies again before it requeues.
-_TRUSTED_S = 1.0
 # The management API counts messages with a delay of up to 10 s.
 _COUNTED_AFTER_MS = 15_000
 
@@ -122,7 +120,7 @@ def apply_temporary_policy(
 
 def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: PeekPlan) -> None:
     """Call this before requeuing. If a policy change has lowered the delivery limit during the read, protect again."""
-    if info.facts.queue_type != "quorum" or clock.monotonic() - hold.read_began_at < _TRUSTED_S:
+    if info.facts.queue_type != "quorum":
         return
     try:
         now = facts.fetch_reported_queue_info(hold.broker, info.record.vhost, info.record.name, 1)

@@ -96,7 +96,7 @@ def test_peek_on_an_untested_version_archives_only_after_saying_so(incident, mon
 @pytest.mark.parametrize(
     ("kind", "is_permanent"), [("policies", False), ("operator-policies", False), ("policies", True)]
 )
-def test_limit_that_returns_during_a_read_destroys_nothing(incident, clock, kind, is_permanent):
+def test_limit_that_returns_during_a_read_destroys_nothing(incident, kind, is_permanent):
     if incident.server.release < (4, 3):
         pytest.skip("Messages arrive over the limit only on 4.3 and later.")
     if is_permanent:
@@ -105,21 +105,19 @@ def test_limit_that_returns_during_a_read_destroys_nothing(incident, clock, kind
     def restore_limit(message):
         if message.position == COUNT:
             incident.set_policy("top", {"delivery-limit": 20}, priority=500, kind=kind)
-            clock.advance(2)
 
     report = peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
     assert report.archived == ArchivedMessage.objects.count() == COUNT - incident.count("dead")[0]
     assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
 
 
-def test_limit_that_returns_with_a_dead_letter_route_destroys_nothing(incident, clock):
+def test_limit_that_returns_with_a_dead_letter_route_destroys_nothing(incident):
     incident.post(f"{incident.api_url}/limit-policy")
 
     def restore_limit(message):
         if message.position == COUNT:
             route = {"dead-letter-exchange": "amq.direct", "message-ttl": 9_000_000}
             incident.set_policy("top", {"delivery-limit": 0, **route}, priority=500)
-            clock.advance(2)
 
     peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
     incident.assert_intact("dead")
