@@ -277,6 +277,12 @@ TASKS = (
         interval_s=60,
     ),
     _cleanup(
+        name="brokers.messages.tasks.settle_requeue_copies",
+        label="Requeue check",
+        run="brokers.messages.delivery_limit.requeue_verdicts.settle_requeue_copies",
+        interval_s=60,
+    ),
+    _cleanup(
         name="brokers.messages.tasks.tidy_scans",
         label="Scan cleanup",
         run="brokers.messages.tasks.tidy_scans",

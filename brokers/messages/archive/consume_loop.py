@@ -102,8 +102,9 @@ class Archiver:
             self._hold.open_memory_budget(self._info, REPLAY_SHARE),
             result.facts.is_unsafe_to_cancel_consumer,
         )
-        with self._hold.begin_read():
-            reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
+        with self._hold.begin_read(self._info):
+            copies = self._hold.copies
+            reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget, copies=copies)
         while not reader.exhausted:
             came = reader.read()
             if came is None:

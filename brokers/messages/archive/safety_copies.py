@@ -1,6 +1,7 @@
 """Keeps a copy of each message that Warren removes from a queue without proof that it was handled.
 
-Safety copies are in the archive, but apart from its open failures. Only a user deletes them.
+Safety copies are in the archive, but apart from its open failures. Only a user deletes them, unless a message
+turns out to be still in its queue. A copy with `expires_ms` is hidden until then, while Warren waits for such proof.
 """
 
 from __future__ import annotations
@@ -28,12 +29,14 @@ REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren ha
 FOUND_AT_TARGET: Final = "Warren found this message at its target after a crash, but never received a confirm."
 MISSED_SOURCE_QUEUE: Final = "The original exchange no longer routes to the queue in which this message failed."
 UNCERTAIN_SOURCE: Final = "This message doesn't name its source queue. It may have failed in a queue that was deleted."
+# Identifies the rows of `delivery_limit.requeue_copies`. It is stored, so never reword it.
+REQUEUED: Final = "Warren requeued this message at its delivery limit, and can’t tell whether it is still in the queue."
 
 _BATCH: Final = 500
 
 
 def get_safety_copies() -> QuerySet[ArchivedMessage]:
-    return ArchivedMessage.objects.filter(place=Place.COPY)
+    return ArchivedMessage.objects.filter(place=Place.COPY, expires_ms=None)
 
 
 def get_queue_copies(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
@@ -41,15 +44,27 @@ def get_queue_copies(broker: Broker, vhost: str, queue: str) -> QuerySet[Archive
     return get_safety_copies().filter(broker=broker, vhost=vhost, queue=queue).order_by("pk")
 
 
+def get_removed_messages(broker_id: int, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
+    """Return the rows of all messages that Warren has removed from a queue, wherever they are now."""
+    return ArchivedMessage.objects.filter(broker=broker_id, vhost=vhost, queue=queue).exclude(note=REQUEUED)
+
+
 def store_safety_copies(
-    broker: Broker, vhost: str, queue: str, copies: Sequence[tuple[Delivery, str]], by_whom: str, job: Job | None = None
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    copies: Sequence[tuple[Delivery, str]],
+    by_whom: str,
+    job: Job | None = None,
+    *,
+    hidden_ms: int | None = None,
 ) -> None:
     """Store (message, note) pairs. The originals may be acked once the transaction has committed."""
     for start in range(0, len(copies), _BATCH):
         messages, notes = zip(*copies[start : start + _BATCH], strict=True)
         with durable_commits(), transaction.atomic():
             reasons = [ArchiveNote(note) for note in notes]
-            ids = insert_messages(broker, vhost, queue, messages, by_whom, reasons, place=Place.COPY)
+            ids = insert_messages(broker, vhost, queue, messages, by_whom, reasons, place=Place.COPY, ttl_ms=hidden_ms)
             ArchivedMessage.objects.filter(pk__in=ids).update(job=job, acknowledged=True)
 
 

@@ -157,12 +157,14 @@ class _Read:
             hold.renew(returned=ready)
         self.requested, self.raised_counts = ready, safety.raises_delivery_counts(info)
         channel.set_prefetch(ready)
-        with hold.begin_read():
+        with hold.begin_read(info):
             tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
         plan = build_peek_plan(info.facts)
         try:
             self._receive(connection, channel, hold, max_size)
         finally:
+            if hold.copies:
+                hold.copies.receive(channel, [*self.messages, *channel.deliveries])
             if connection.error is None:
                 protect_requeue(hold, info, plan)
                 if len(self.messages) == ready and plan.give_back is RequeueMethod.NACK and channel.error is None:

@@ -193,7 +193,7 @@ class _PeekRun:
         self.to_show = self.report.plan.messages
         before = self.hold.requeued_count if ready is None else min(self.hold.requeued_count, ready)
         is_too_slow = self.guard is CrashProtection.ONE_AT_A_TIME and before > ONE_BY_ONE_AT_MOST
-        with self.hold.begin_read():
+        with self.hold.begin_read(self.info):
             reader = self._create_reader(self.to_show if is_too_slow else max(self.to_show, before))
         began = clock.monotonic()
         try:
@@ -203,6 +203,7 @@ class _PeekRun:
                 reader.request_more_messages(unread)
                 self._read_messages(reader, began, before, is_canceled)
         finally:
+            reader.keep_unread_messages()
             if self.connection.error is None:
                 protect_requeue(self.hold, self.info, self.report.plan)
                 if reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE):
@@ -237,6 +238,7 @@ class _PeekRun:
             # If the peek fails, it would requeue an unread message without checking its delivery count.
             reads_ahead=plan.guard is not CrashProtection.ONE_AT_A_TIME,
             budget=self.budget,
+            copies=self.hold.copies,
         )
 
     def _read_messages(

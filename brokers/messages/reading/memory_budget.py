@@ -62,11 +62,16 @@ class MemoryLimit(Enum):
     CHANNELS = "holding more unacked messages would take too many channels"
     LOW = "the broker is running low on memory"
     ALARM = "the broker has a memory alarm"
+    DISK = "Warren’s disk is too full to store the messages that a requeue could destroy"
+
+    @property
+    def advice(self) -> str:
+        return "Free up disk space." if self is MemoryLimit.DISK else ARCHIVE_ADVICE
 
     def describe(self, subject: str, count: int, total: int | None) -> str:
         """Return how far a read got, why it stopped, and how to go further."""
         read = f"{count:,} of {total:,} messages" if total else format_count_with_noun(count, "message")
-        return f"{subject} stopped after reading {read}, because {self.value}. {ARCHIVE_ADVICE}"
+        return f"{subject} stopped after reading {read}, because {self.value}. {self.advice}"
 
 
 def estimate_memory_cost(count: int, size: int, *, is_quorum: bool) -> int:

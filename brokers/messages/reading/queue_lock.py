@@ -26,6 +26,7 @@ from brokers.messages.archive.notes import ArchiveNote, Doubt
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.delivery_limit import interrupted_reads, safety_net
 from brokers.messages.delivery_limit.interrupted_reads import REQUEUED_WITHIN_MS, may_still_hold_messages
+from brokers.messages.delivery_limit.requeue_copies import RequeueCopies, delete_copies_of_rescued_messages
 from brokers.messages.errors import MessagesError
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
@@ -77,6 +78,7 @@ class QueueLock:
         self._row = row
         self._lease = lease
         self._budget: SharedMemoryBudget | None = None
+        self.copies: RequeueCopies | None = None
         self._renewed_at = clock.monotonic()
         self._recorded_ms = 0
         self._stranded_before = row.stranded
@@ -95,8 +97,13 @@ class QueueLock:
         return self._row.stranded > self._stranded_before and self._row.guard_problem == safety_net.UNREADABLE
 
     @contextmanager
-    def begin_read(self) -> Iterator[None]:
-        """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`."""
+    def begin_read(self, info: QueueInfo) -> Iterator[None]:
+        """Subscribe in this block. Unless RabbitMQ refuses, the read counts as interrupted until `end_read`.
+
+        Report the deliveries to `copies`, if the queue needs any.
+        """
+        if info.facts.queue_type == "quorum":
+            self.copies = self.copies or RequeueCopies(self.broker, info)
         self.holds_messages = True
         self._row.interruptions += 1
         if self._row.policy:
@@ -265,6 +272,7 @@ class QueueLock:
         row, notes = self._row, [self.build_archive_note(message, interrupted_reads.RESCUED) for message in messages]
         stored = storage.store_messages(self.broker, row.vhost, row.queue, messages, "", notes)
         rescued_messages.mark_already_replayed_messages(self.broker.pk, row.vhost, row.queue, stored)
+        delete_copies_of_rescued_messages(self.broker.pk, row.vhost, row.queue, stored)
         self.rescued += sum(message.place == Place.HERE for message in stored)
         if clock.monotonic() - self._renewed_at > _RENEW_S:
             self.try_renew()
@@ -287,6 +295,8 @@ class QueueLock:
         """
         if self.try_renew():
             storage.restore_unconfirmed_messages(self.broker, self._row.vhost, self._row.queue)
+        if self.copies is not None:
+            self.copies.finish(is_requeued=not self.holds_messages)
         self.remove_temporary_policy()
         if self._row.returned or self._row.interruptions or self._row.policy or self._row.safety_queue:
             self._lease.release(**self._get_requeue_state())

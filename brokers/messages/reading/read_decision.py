@@ -119,11 +119,13 @@ def apply_temporary_policy(
 
 
 def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: PeekPlan) -> None:
-    """Call this before requeuing. If a policy change has lowered the delivery limit during the read, protect again."""
-    if info.facts.queue_type != "quorum":
+    """Call this before requeuing. It stores the messages at risk, and protects them again if the limit has returned."""
+    if hold.copies is None:
         return
+    hold.copies.store_before_requeue()
     try:
         now = facts.fetch_reported_queue_info(hold.broker, info.record.vhost, info.record.name, 1)
+        hold.copies.apply_policies(now.policies)
         limit = now.facts.delivery_limit
         if plan.guard in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE}:
             is_safe = now.has_temporary_policy and now.policies == info.policies

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from brokers.core import clock
+from brokers.messages.delivery_limit.requeue_copies import RequeueCopies
 from brokers.messages.reading.consumer_channel import MAX_PREFETCH, REUSES_TAGS, ConsumerChannel
 from brokers.messages.reading.memory_budget import MINIMUM, MemoryBudget, MemoryLimit
 from brokers.messages.reading.prefetch import PrefetchPlanner
@@ -53,6 +54,7 @@ class Reader:
     - `may_go_on` is called before each subscription except the first.
     - If `parks` is true, consumers that have finished reading are paused instead of canceled.
     - If `reads_ahead` is false, only `read` requests messages, and an ack never does.
+    - `copies` stores the messages that a requeue could destroy.
     """
 
     def __init__(
@@ -66,6 +68,7 @@ class Reader:
         parks: bool = False,
         reads_ahead: bool = True,
         budget: MemoryBudget | None = None,
+        copies: RequeueCopies | None = None,
     ) -> None:
         self.connection = connection
         self.queue = queue
@@ -78,6 +81,7 @@ class Reader:
         self._reads_ahead = reads_ahead
         self.memory_limit: MemoryLimit | None = None
         self._budget = budget or MemoryBudget()
+        self._copies = copies
         self._planner = PrefetchPlanner(self._budget)
         self._held_cost = 0
         self._heard_at = clock.monotonic()
@@ -98,6 +102,9 @@ class Reader:
         """
         if self.exhausted:
             return None
+        if self._copies and self._copies.is_disk_low and self.left > 0:
+            self.memory_limit = MemoryLimit.DISK
+            self.stop()
         self.maintain()
         consumer = self._consumers[-1]
         if consumer.channel.error is not None:
@@ -117,6 +124,8 @@ class Reader:
 
     def acknowledge(self, consumer: ConsumerChannel, tags: list[int]) -> None:
         """Acknowledge messages by delivery tag. The acks may be deferred to avoid extra deliveries."""
+        if self._copies:
+            self._copies.acknowledge(consumer.channel, tags)
         consumer.acknowledge(tags)
 
     def keep_unacked(self, consumer: ConsumerChannel, tags: Iterable[int]) -> None:
@@ -124,6 +133,8 @@ class Reader:
         for tag in tags:
             consumer.held.add(tag)
             self._held_cost += self._budget.estimate_cost(1, consumer.sizes.get(tag, 0))
+            if self._copies:
+                self._copies.hold(consumer.channel, tag)
 
     def keep_unsettled_messages(self) -> None:
         """Keep the messages that an interrupted caller has read but not settled, so that reading can continue."""
@@ -184,7 +195,14 @@ class Reader:
         for consumer in self._consumers:
             while came := consumer.unread.pop_batch():
                 consumer.came += len(came)
+                if self._copies:
+                    self._copies.receive(consumer.channel, came)
                 yield consumer, came
+
+    def keep_unread_messages(self) -> None:
+        """Stop reading, and keep the deliveries that the caller hasn't seen, so that they get copies too."""
+        for consumer, came in self.drain_deliveries():
+            self.keep_unacked(consumer, [message.tag for message in came])
 
     def requeue_held_messages(self, *, by_closing: bool = False) -> bool:
         """Requeue all messages that were held or never read, keeping their original order.
@@ -239,6 +257,8 @@ class Reader:
         consumer.size += size
         consumer.came += len(came)
         self.left -= len(came)
+        if self._copies:
+            self._copies.receive(consumer.channel, came)
         self._planner.record_deliveries(len(came), size, sum([len(message.body) for message in came]))
 
     def _subscribe(self) -> None:

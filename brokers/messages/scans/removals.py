@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
+from brokers.messages.archive.safety_copies import get_removed_messages
 from brokers.messages.archive.storage import compute_rescue_digest
 from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup
 from brokers.messages.replay.recovery import ledger
@@ -87,7 +88,7 @@ def _get_replays_since_scan(scan: Scan) -> QuerySet[Job]:
 
 
 def _get_archived_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
-    return ArchivedMessage.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+    return get_removed_messages(scan.broker_id, scan.vhost, scan.queue)
 
 
 def _compute_removals_fingerprint(scan: Scan) -> str:

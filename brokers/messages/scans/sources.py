@@ -13,7 +13,7 @@ from brokers.messages.errors import MessagesError
 from brokers.messages.models import Scan
 from brokers.messages.peek.peeking import peek_queue
 from brokers.messages.peek.report import PeekedMessage, PeekReport
-from brokers.messages.reading.memory_budget import ARCHIVE_ADVICE, REORDERED
+from brokers.messages.reading.memory_budget import REORDERED
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, DraftBuilder, Read
 from brokers.messages.scans.index import DigestMatcher
@@ -61,7 +61,7 @@ def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: 
         return f"A peek stores at most {store.MAX_SCAN_BYTES >> 30} GiB of compressed messages."
     if report.memory_limit:
         reordered = "" if report.order_kept else f" {REORDERED}"
-        return f"The peek stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
+        return f"The peek stopped because {report.memory_limit.value}.{reordered} {report.memory_limit.advice}"
     if report.fewer:
         return report.fewer
     if report.count == ready or (ready or 0) < report.count < limit:

@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url, build_place_query
 from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.archive.safety_copies import get_removed_messages
 from brokers.messages.archive.space import count_messages_by_queue
 from brokers.messages.models import ArchivedMessage, Place, Scan
 from brokers.messages.scans.job import get_scan_jobs
@@ -247,7 +248,7 @@ def _count_queued(place: _Place, depth: _Depth, archived: int, transfer: Transfe
     """Count the messages left in RabbitMQ. The last poll still counts some that have since been archived."""
     if transfer.is_collected:
         return 0 if transfer.is_drained else depth.total - max(archived, depth.collected)
-    rows = ArchivedMessage.objects.filter(broker=place[0], vhost=place[1], queue=place[2])
+    rows = get_removed_messages(*place[:3])
     return max(transfer.left, depth.total - rows.filter(archived_ms__gt=transfer.uncounted_since_ms).count())
 
 

@@ -187,7 +187,7 @@ def test_change_that_an_interrupted_reads_policy_hid_is_not_applied_unseen(incid
     info = fetch_queue_info(incident.broker, incident.vhost, "dead", 1)
     with lock_queue(incident.broker, incident.vhost, "dead") as hold:
         assert hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, info)
-        with hold.begin_read():
+        with hold.begin_read(info):
             incident.set_policy("defaults", {"max-length": 5})
     sync(incident)
     assert [one.title for one in incident.list_problems()] == ["Warren’s policy is outdated"]

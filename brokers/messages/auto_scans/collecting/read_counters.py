@@ -12,8 +12,8 @@ from django.db.models import Count, Max, Q
 
 from brokers.core import clock
 from brokers.jobs.models import LIVE, Job
+from brokers.messages.archive.safety_copies import get_removed_messages
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.rabbitmq.management.structs import MessageStats
@@ -88,7 +88,7 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
         return before.count_change(name, stats)[0]
 
     since_ms = min(row.checked_ms, now_ms) - _COUNTED_WITHIN_MS
-    messages = ArchivedMessage.objects.filter(broker=row.broker_id, vhost=row.vhost, queue=row.queue)
+    messages = get_removed_messages(row.broker_id, row.vhost, row.queue)
     stored = messages.filter(archived_ms__gte=since_ms).aggregate(
         new=Count("pk", filter=Q(pk__gt=before.last_message_id)),
         # Counting back from the previous check allows for a clock that has jumped since.

@@ -22,6 +22,7 @@ from django.db.models import Q
 
 from brokers.core import clock
 from brokers.jobs.models import Job
+from brokers.messages.archive.safety_copies import get_removed_messages
 from brokers.messages.identity import has_message_id
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.recovery import ledger
@@ -187,7 +188,7 @@ def load_recent_departures(
                 departed.add_possible_redelivery(line.entry.digest, _build_already_sent_result(job))
     if has_read_queue:
         departed.doubted = load_possibly_sent_messages(broker, vhost, queue)
-    rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue).values_list("digest", "place")
+    rows = get_removed_messages(broker.pk, vhost, queue).values_list("digest", "place")
     found = list(rows.filter(acknowledged=False, read_since=True))
     if restarted_ms:
         found += rows.filter(acknowledged=True, archived_ms__lte=restarted_ms).order_by("-archived_ms")[:_MAX_LOST_ACKS]

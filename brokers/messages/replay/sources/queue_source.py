@@ -89,9 +89,16 @@ class QueueSource:
         """
         parks = self.info.facts.is_unsafe_to_cancel_consumer
         budget, self._publishing = self.hold.open_memory_budget(self.info, REPLAY_SHARE), publishing
-        with self.hold.begin_read():
+        with self.hold.begin_read(self.info):
             self._reader = Reader(
-                connection, self.queue.encode(), max_count, self.prefetch_count, may_go_on, parks=parks, budget=budget
+                connection,
+                self.queue.encode(),
+                max_count,
+                self.prefetch_count,
+                may_go_on,
+                parks=parks,
+                budget=budget,
+                copies=self.hold.copies,
             )
 
     @property
