@@ -201,7 +201,7 @@ TASKS = (
     ),
     PeriodicTask(
         name="brokers.messages.tasks.sync_policies",
-        label="Policy copy updates",
+        label="Delivery limit policy check",
         run="dashboard.messages.actions.policy_sync.sync_limit_policies",
         interval_s=15,
         limit_s=300,

@@ -66,6 +66,6 @@ def _prepare_checks(server: TestBroker, queues: int) -> dict[str, Callable[[], o
     poll_now(broker.pk)
     return {
         "Collected queues": lambda: check_collected_queues(broker.pk),
-        "Policy copies": lambda: sync_limit_policies(broker.pk),
+        "Delivery limit policies": lambda: sync_limit_policies(broker.pk),
         "Warren's objects": lambda: fetch_own_objects(broker),
     }

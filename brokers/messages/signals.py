@@ -2,5 +2,5 @@
 
 from django.dispatch import Signal
 
-# An interrupted read's raised limit was saved as a permanent policy. Arguments: `broker` and `policy`.
+# An interrupted read's raised limit was saved as an operator policy. Arguments: `broker` and `policy`.
 limit_policy_kept = Signal()

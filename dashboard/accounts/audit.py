@@ -227,11 +227,12 @@ def act(
 
 
 @contextmanager
-def audit_policy_copy(verb: str, broker: Broker, policy: Policy) -> Iterator[AuditedAction]:
+def audit_limit_policy(verb: str, broker: Broker, policy: Policy, *, operator: bool) -> Iterator[AuditedAction]:
     """Record a change that Warren makes by itself to one of its own policies."""
     actor = Actor(_EVERYTHING, ActionSource.START, "Warren")
     with act(actor, f"policy_copy.{verb}", needs=None, broker=broker, vhost=policy.vhost, subject=policy.name) as done:
-        operation = "policy.delete" if verb == "remove" else "policy.set"
+        kind = "operator_policy" if operator else "policy"
+        operation = f"{kind}.delete" if verb == "remove" else f"{kind}.set"
         record_affected_object(broker, done.entry_id, operation, {"vhost": policy.vhost, "name": policy.name})
         yield done
 
@@ -335,7 +336,7 @@ def _add_details(entry_id: int, details: Mapping[str, Any]) -> None:
 
 
 def _record_kept_policy(broker: Broker, policy: Policy, **_: Any) -> None:
-    with audit_policy_copy("keep", broker, policy) as done:
+    with audit_limit_policy("keep", broker, policy, operator=True) as done:
         done.record_change(None, policy.keys)
         done.detail = "An interrupted read may have pushed messages over their delivery limit."
 

@@ -12,14 +12,13 @@ from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.messages.delivery_limit.interrupted_reads import UNREADABLE_ADVICE, describe_stranded_messages
 from brokers.messages.delivery_limit.safety_net import UNREADABLE
-from brokers.messages.models import CopyProblem, PolicyCopy, QueueHold
-from brokers.rabbitmq.policies.copies import build_limit_policy_name
+from brokers.messages.models import LimitProblem, QueueHold, UnlimitedQueue
 
 
 def _detect(context: Context) -> Result:
-    copies = PolicyCopy.objects.filter(broker=context.broker).exclude(problem="").order_by("pk")
+    unlimited = UnlimitedQueue.objects.filter(broker=context.broker).exclude(problem="").order_by("pk")
     holds = QueueHold.objects.filter(broker=context.broker, stranded__gt=0).exclude(safety_queue="").order_by("pk")
-    return Result([*map(_describe_copy, copies), *map(_describe_safety_queue, holds)])
+    return Result([*map(_describe_policy, unlimited), *map(_describe_safety_queue, holds)])
 
 
 def _describe_safety_queue(row: QueueHold) -> Finding:
@@ -40,24 +39,27 @@ def _describe_safety_queue(row: QueueHold) -> Finding:
     )
 
 
-def _describe_copy(row: PolicyCopy) -> Finding:
-    policy = {"vhost": row.vhost, "name": build_limit_policy_name(row.queue)}
-    links = [("Remove policy", reverse("pages:operation", args=[row.broker_id, "policy.delete"], query=policy))]
-    advice = "Remove the policy if the consumers need the limit. Warren first shows which messages are at risk."
-    if row.problem != CopyProblem.CONSUMERS:
-        queue = {"vhost": row.vhost, "name": row.queue}
-        links.insert(0, ("Review update", reverse("pages:limit_policy", args=[row.broker_id], query=queue)))
-        advice = "Update or remove Warren’s policy. Warren first shows what either would delete."
+def _describe_policy(row: UnlimitedQueue) -> Finding:
+    url = reverse("pages:limit_policy", args=[row.broker_id], query={"vhost": row.vhost, "name": row.queue})
+    link = ("Review policy", url)
+    advice = "Review Warren’s policy. Warren first shows what a change would delete."
+    if row.problem == LimitProblem.COPY:
+        advice = (
+            "Replace it with an operator policy. Once the queue is empty, Warren removes the copy and stops following."
+        )
+    elif row.problem == LimitProblem.CONSUMERS:
+        link = ("Open Warren’s objects", reverse("pages:broker_objects", args=[row.broker_id]))
+        advice = "Remove the policy if the consumers need the limit. Warren first shows which messages are at risk."
     return Finding(
         code=POLICY_COPY,
         kind="queue",
         vhost=row.vhost,
         name=row.queue,
         severity=Severity.WARNING,
-        title=CopyProblem(row.problem).label,
+        title=LimitProblem(row.problem).label,
         detail=row.detail,
         advice=advice,
-        links=tuple(links),
+        links=(link,),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from brokers.messages.auto_scans import budget
 from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
-from brokers.messages.models import CopyProblem, PolicyCopy
+from brokers.messages.models import LimitProblem, UnlimitedQueue
 from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.planning import build_peek_plan
 from brokers.messages.queues.facts import QueueInfo
@@ -42,7 +42,6 @@ class Obstacle(NamedTuple):
 
 NO_OBSTACLE: Final = Obstacle("", "", ReasonCode.NONE)
 _ARCHIVE_REMEDY: Final = "Move its messages to the archive."
-POLICY_REMEDY: Final = "Remove the limit with a policy for this queue alone."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
     "The queue has consumers, and a peek would withhold messages from them.",
@@ -133,7 +132,9 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
 
 
 def find_obstacle_in_policy_copy(broker_id: int, vhost: str, queue: str) -> Obstacle | None:
-    if PolicyCopy.objects.filter(broker=broker_id, vhost=vhost, queue=queue, problem=CopyProblem.NOT_APPLIED).exists():
+    if UnlimitedQueue.objects.filter(
+        broker=broker_id, vhost=vhost, queue=queue, problem=LimitProblem.NOT_APPLIED
+    ).exists():
         return Obstacle("RabbitMQ did not apply an update of Warren’s policy.", "Review the update under Problems.")
     return None
 
@@ -157,8 +158,8 @@ def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstac
     if decision.plan.refusal:
         return Obstacle(describe_peek(decision.plan, info.facts, info.record.name).title, _RETRIES)
     policy_plan = plan_limit_policy(info)
-    remedy = POLICY_REMEDY if policy_plan.policy else policy_plan.detail
+    remedy = policy_plan.remedy
     if needs_opt_in:
-        remedy += " Also allow raising delivery counts."
+        remedy = f"Allow raising delivery counts. {remedy}"
     code = ReasonCode.NEEDS_POLICY if policy_plan.policy else ReasonCode.OTHER
     return Obstacle(f"Peeks could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy, code)

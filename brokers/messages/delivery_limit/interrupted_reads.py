@@ -7,21 +7,25 @@ from __future__ import annotations
 
 from typing import Final
 
-import msgspec
-
 from brokers.core import clock
 from brokers.core.units.plurals import format_message_count
+from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
 from brokers.messages.delivery_limit.policy_verification import save_policy, verify_policy
-from brokers.messages.models import ArchivedMessage, PolicyCopy, QueueHold
+from brokers.messages.models import ArchivedMessage, QueueHold, UnlimitedQueue
 from brokers.messages.queues.counts import fetch_queue_counts
-from brokers.messages.queues.facts import fetch_queue_record, get_api_as_management_user
+from brokers.messages.queues.facts import (
+    can_set_operator_policies,
+    fetch_queue_record,
+    fetch_reported_queue_info,
+    get_api_as_management_user,
+)
 from brokers.messages.queues.unacked import STATS_LAG_S
 from brokers.messages.signals import limit_policy_kept
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
 from brokers.rabbitmq.management.client import Management
-from brokers.rabbitmq.policies.copies import build_limit_policy_name, get_copied_settings
-from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, RAISED_LIMIT, UNREACHABLE_LIMIT
+from brokers.rabbitmq.policies.copies import build_limit_policy_name
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, RAISED_LIMIT
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from brokers.registry.models import Broker
 
@@ -44,30 +48,24 @@ def is_unreadable_message_error(error: BrokerError) -> bool:
 
 
 def keep_raised_limit(broker: Broker, row: QueueHold) -> bool:
-    """Save an interrupted read's raised limit as a permanent policy. Return False if it has none. Raises BrokerError.
+    """Replace an interrupted read's raised limit with an operator policy, if possible. Raises BrokerError.
 
     Warren can't see the delivery counts of the messages that were in flight, so any of them may now be over the limit.
     """
-    management = get_api_as_management_user(broker)
     try:
-        temporary = next((one for one in management.list_policies(row.vhost) if one.name == row.policy), None)
-        if temporary is None or temporary.keys.get(DELIVERY_LIMIT) != RAISED_LIMIT:
+        policies = get_api_as_management_user(broker).list_policies(row.vhost)
+        if not any(one.name == row.policy and one.keys.get(DELIVERY_LIMIT) == RAISED_LIMIT for one in policies):
             return False
-        name = build_limit_policy_name(row.queue)
-        if management.fetch_applied_policy(row.vhost, row.queue).policy not in {row.policy, name}:
-            return False
+        plan = plan_limit_policy(fetch_reported_queue_info(broker, row.vhost, row.queue, 1))
     except NotFoundError:
         return False
-    settings = get_copied_settings(temporary)
-    definition = settings | {DELIVERY_LIMIT: UNREACHABLE_LIMIT}
-    # With a higher priority, it can be verified while the temporary policy still exists.
-    policy = msgspec.structs.replace(temporary, name=name, priority=temporary.priority + 1, definition=definition)
-    save_policy(broker, policy)
-    # After a crash, these settings can be of any age.
-    state = {"settings": settings, "current_ms": 0, "is_kept": True, "removable_ms": 0}
-    PolicyCopy.objects.update_or_create(state, broker=broker, vhost=row.vhost, queue=row.queue)
-    limit_policy_kept.send(PolicyCopy, broker=broker, policy=policy)
-    verify_policy(broker, row.queue, policy, lifts_limit=False)
+    if plan.policy is None or plan.copy or not can_set_operator_policies(broker):
+        return False
+    save_policy(broker, plan.policy, operator=True)
+    state = {"is_kept": True, "removable_ms": 0}
+    UnlimitedQueue.objects.update_or_create(state, broker=broker, vhost=row.vhost, queue=row.queue)
+    limit_policy_kept.send(UnlimitedQueue, broker=broker, policy=plan.policy)
+    verify_policy(broker, row.queue, plan.policy, lifts_limit=False, operator=True)
     return True
 
 
@@ -97,7 +95,7 @@ def describe_leftovers(broker: Broker, vhost: str, queue: str, *, is_empty: bool
             f"Any messages over the delivery limit are in the queue {row.safety_queue} until Warren archives them."
         )
         notes.append(describe_stranded_messages(row) if row.stranded else pending)
-    if not is_empty and PolicyCopy.objects.filter(**place, is_kept=True).exists():
+    if not is_empty and UnlimitedQueue.objects.filter(**place, is_kept=True).exists():
         name = build_limit_policy_name(queue)
         notes.append(f"Messages may now be over their delivery limit, so the policy {name} stays while they wait.")
     return " ".join(notes)

@@ -1,6 +1,7 @@
-"""Plans the permanent policy that removes the delivery limit of one dead-letter queue.
+"""Plans the operator policy that removes the delivery limit of a dead-letter queue.
 
-Delivery counts keep rising under this policy, so once the limit is back, the next requeue can destroy the messages.
+RabbitMQ merges an operator policy with the queue's regular policy, so nothing is copied. Delivery counts keep rising
+under it, so once the limit is back, the next requeue can destroy the messages.
 """
 
 from __future__ import annotations
@@ -8,34 +9,38 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
 import msgspec
 
 from brokers.messages.delivery_limit.requeue_rules import get_requeue_rules
+from brokers.messages.peek.planning import can_policy_raise_limit
 from brokers.messages.queues import facts
-from brokers.messages.queues.counts import fetch_live_counts
-from brokers.messages.reading.queue_lock import get_read_progress
-from brokers.rabbitmq.management.structs import Policy
-from brokers.rabbitmq.policies.copies import build_limit_policy_name, list_changed_keys, predict_sources
+from brokers.rabbitmq.management.structs import Policy, Queue
+from brokers.rabbitmq.policies.copies import (
+    build_limit_policy_name,
+    get_copied_settings,
+    list_changed_keys,
+    predict_sources,
+)
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
-from brokers.rabbitmq.policies.vhost import LIMIT_POLICY_PREFIX
-from brokers.registry.models import Broker
+from brokers.rabbitmq.policies.policy import find_matching_policy
+from brokers.rabbitmq.policies.vhost import LIMIT_POLICY_PREFIX, VhostPolicies
 
-# High enough that a later catch-all policy doesn't bring the limit back, and below Warren's temporary policies.
-_PRIORITY: Final = 90
-_HAS_CONSUMERS: Final = "The queue has consumers, which could retry a failing message forever without a delivery limit."
-_IS_BEING_READ: Final = "Warren is reading the queue, so it can’t check for other consumers. Try again afterward."
+# Only one operator policy applies to a queue, and Warren's must never hide another.
+_PRIORITY: Final = -100
+CANNOT_APPLY: Final = "Warren may not set operator policies on this broker."
 
 
 class LimitPolicyState(StrEnum):
     NOT_NEEDED = "not_needed"
-    UNAVAILABLE = "unavailable"  # the queue has a limit, which a policy can't or mustn't remove
+    UNAVAILABLE = "unavailable"  # the queue has a limit, which an operator policy can't or mustn't remove
     OFFERED = "offered"
     APPLIED = "applied"
-    OUTDATED = "outdated"  # the policy that it copied has changed
+    OUTDATED = "outdated"  # a copy from 1.3 or earlier differs from the policy that it copied
     OVERRIDDEN = "overridden"  # it exists, but no longer removes the limit
 
 
@@ -43,79 +48,96 @@ class LimitPolicyState(StrEnum):
 class LimitPolicyPlan:
     """Whether a permanent policy would help a queue.
 
-    - `policy` is the policy to save, or None if there is nothing to do.
-    - `copied` is the policy whose settings it keeps, and `current` is the policy that applies now.
-    - `can_apply` is false if the management user lacks the policymaker tag. Show `command` instead.
+    - `policy` is the policy to save, or None if there is nothing to do. It is an operator policy, unless it updates an
+      outdated `copy`.
+    - `copy` is the regular policy with which Warren 1.3 or earlier removed the limit, and `source` is what it copied.
+    - `alternative` is the command for a regular policy that an operator can manage instead.
+    - `can_apply` is false if Warren may not save the policy. Show `command` instead.
     """
 
     state: LimitPolicyState
     detail: str
     policy: Policy | None = None
-    copied: Policy | None = None
-    current: Policy | None = None
+    copy: Policy | None = None
+    source: Policy | None = None
+    alternative: str = ""
     can_apply: bool = False
 
     @property
+    def is_operator_policy(self) -> bool:
+        return self.state is not LimitPolicyState.OUTDATED
+
+    @property
     def values(self) -> dict[str, Any]:
-        """The input of the `policy.set` operation."""
+        """The input of the operation that saves the policy."""
         names = ("vhost", "name", "pattern", "apply_to", "priority", "definition")
         return {name: getattr(self.policy, name) for name in names} if self.policy else {}
 
     @property
     def command(self) -> str:
-        return _format_command(self.policy) if self.policy else ""
+        return format_command(self.policy, operator=self.is_operator_policy) if self.policy else ""
 
     @property
-    def alternative(self) -> str:
-        copy = self.policy or self.current
-        return _format_own_policy_command(copy, self.copied) if copy and not _is_unlimited(self.copied) else ""
-
-
-def fetch_limit_policy_plan(broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
-    """Plan the policy from the broker's current state. Raises BrokerError."""
-    info = facts.fetch_reported_queue_info(broker, vhost, queue, 1)
-    if info.facts.delivery_limit is not None:
-        info = fetch_live_counts(broker, vhost, queue, info)
-    obstacle = ""
-    if info.facts.consumers:
-        obstacle = _HAS_CONSUMERS if get_read_progress(broker, vhost, queue) is None else _IS_BEING_READ
-    plan = plan_limit_policy(info, obstacle)
-    return replace(plan, can_apply=plan.policy is not None and facts.can_set_policies(broker))
+    def remedy(self) -> str:
+        """What to do about a delivery limit."""
+        if self.policy:
+            return "Remove the limit with an operator policy for this queue alone."
+        if self.alternative:
+            return f"{self.detail} Set your own policy for this queue alone: {self.alternative}"
+        return self.detail
 
 
 def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyPlan:
     """Plan the policy from the queue's settings, without `can_apply`. `obstacle` is another reason to keep a limit."""
     queue = info.record
-    limit = info.facts.delivery_limit
     name = build_limit_policy_name(queue.name)
-    existing = info.policies.get_policy(name)
-    if limit is None and (existing is None or existing != info.policy):
+    if info.policy and info.policy.name == name and info.facts.delivery_limit is None:
+        return _plan_handover(info, info.policy)
+    is_saved = any(policy.name == name for policy in info.policies.operator_policies)
+    if info.facts.delivery_limit is None:
+        if is_saved:
+            detail = f"The operator policy {name} removes the delivery limit of {queue.name}."
+            return LimitPolicyPlan(LimitPolicyState.APPLIED, detail)
         return LimitPolicyPlan(LimitPolicyState.NOT_NEEDED, f"{queue.name} has no delivery limit.")
-    overridden = f"The policy {name} no longer removes the delivery limit, so a requeue can destroy the messages."
-    if limit is not None and (obstacle := _find_obstacle(info) or obstacle):
-        if existing is not None:
-            return LimitPolicyPlan(LimitPolicyState.OVERRIDDEN, f"{overridden} {obstacle}")
-        return LimitPolicyPlan(LimitPolicyState.UNAVAILABLE, obstacle)
-    copied = info.policy
-    if existing is not None and copied == existing:
-        below = [policy for policy in info.policies.policies if policy.priority <= existing.priority]
-        copied = next(iter(predict_sources(below, existing)), None)
-    policy = _build_policy(info, name, copied)
-    if existing is None:
-        state = LimitPolicyState.OFFERED
-        detail = f"{queue.name} has a delivery limit of {limit:,}, so a requeue can destroy its messages."
-    elif limit is not None:
+    obstacle = find_reason_to_keep_limit(queue, info.policies, info.policy) or obstacle
+    alternative = "" if obstacle else _format_own_policy_command(info, info.policy)
+    obstacle = obstacle or find_conflict(queue, info.policies, info.policy)
+    policy = None if obstacle else _build_policy_for_queue(info)
+    if is_saved or info.policies.get_policy(name):
         state = LimitPolicyState.OVERRIDDEN
-        detail = overridden
-    elif list_changed_keys(existing, copied):
-        state = LimitPolicyState.OUTDATED
-        detail = describe_outdated_copy(existing, copied)
+        detail = f"{name} no longer removes the delivery limit, so a requeue can destroy the messages. {obstacle}"
+    elif obstacle:
+        state = LimitPolicyState.UNAVAILABLE
+        detail = obstacle
     else:
-        detail = f"The policy {name} removes the delivery limit of {queue.name}."
-        if _is_unlimited(copied):
-            detail += " Your own policy does that too, so you can remove Warren’s."
-        return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, copied=copied, current=existing)
-    return LimitPolicyPlan(state, detail, policy, copied, info.policy)
+        state = LimitPolicyState.OFFERED
+        limit = info.facts.delivery_limit
+        detail = f"{queue.name} has a delivery limit of {limit:,}, so a requeue can destroy its messages."
+    return LimitPolicyPlan(state, detail.strip(), policy, alternative=alternative)
+
+
+def _plan_handover(info: facts.QueueInfo, copy: Policy) -> LimitPolicyPlan:
+    source = find_source(info.policies, copy)
+    if list_changed_keys(copy, source):
+        definition = get_copied_settings(source) | {DELIVERY_LIMIT: copy.keys.get(DELIVERY_LIMIT, UNREACHABLE_LIMIT)}
+        updated = msgspec.structs.replace(copy, definition=definition)
+        return LimitPolicyPlan(LimitPolicyState.OUTDATED, describe_outdated_copy(copy, source), updated, copy, source)
+    alternative = _format_own_policy_command(info, source)
+    if conflict := find_conflict(info.record, info.policies, source):
+        detail = f"The policy {copy.name} removes the delivery limit until the queue is empty. {conflict}"
+        return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, None, copy, source, alternative)
+    policy = _build_policy_for_queue(info)
+    return LimitPolicyPlan(LimitPolicyState.OFFERED, describe_copy(copy), policy, copy, source, alternative)
+
+
+def find_source(policies: VhostPolicies, copy: Policy) -> Policy | None:
+    """Return the policy that would apply next, without a copy and the policies above it."""
+    below = [policy for policy in policies.policies if policy.priority <= copy.priority]
+    return next(iter(predict_sources(below, copy)), None)
+
+
+def describe_copy(copy: Policy) -> str:
+    return f"Warren’s policy {copy.name} hides your own policies, so their changes reach the queue up to a minute late."
 
 
 def describe_outdated_copy(copy: Policy, source: Policy | None) -> str:
@@ -125,46 +147,64 @@ def describe_outdated_copy(copy: Policy, source: Policy | None) -> str:
     return f"Warren’s policy {copy.name} overrides {source.name}, and differs in {keys}."
 
 
-def _format_own_policy_command(copy: Policy, source: Policy | None) -> str:
-    """Return the command for a policy that an operator can manage instead of Warren's copy.
-
-    Adding the key to the source would also remove the limit of the work queues that it matches, and make RabbitMQ
-    ignore it for classic queues. So this policy, too, matches only the one queue.
-    """
-    name = f"unlimited-{copy.name.removeprefix(LIMIT_POLICY_PREFIX)}"
-    return _format_command(msgspec.structs.replace(copy, name=name, priority=source.priority + 1 if source else 1))
-
-
-def _is_unlimited(policy: Policy | None) -> bool:
-    return policy is not None and policy.keys.get(DELIVERY_LIMIT) in {-1, UNREACHABLE_LIMIT}
-
-
-def _format_command(policy: Policy) -> str:
-    options = [f"--vhost={policy.vhost}", f"--priority={policy.priority}", f"--apply-to={policy.apply_to}"]
-    return shlex.join(["rabbitmqctl", "set_policy", *options, policy.name, policy.pattern, json.dumps(policy.keys)])
+def find_reason_to_keep_limit(queue: Queue, policies: VhostPolicies, regular: Policy | None) -> str:
+    """Return why no policy can or may remove a queue's limit. `regular` is the queue's policy."""
+    if queue.type != "quorum":
+        return "Remove the delivery limit from the queue’s arguments or policy."
+    if not can_policy_raise_limit(policies.version, queue.declared_arguments, {}):
+        return "A policy can’t override the queue’s x-delivery-limit argument. Declare the queue without it."
+    if facts.is_limit_capped(queue, policies, policies.version):
+        return f"A policy can’t override the operator policy {queue.operator_policy}. Exclude the queue from it."
+    if regular and is_delivery_limit_disabled(regular.keys.get(DELIVERY_LIMIT)):
+        return f"An application may depend on the exact limit in the policy {regular.name}, so Warren keeps it."
+    return ""
 
 
-def _build_policy(info: facts.QueueInfo, name: str, copied: Policy | None) -> Policy:
-    # RabbitMQ 3.x rejects -1. With -1, 4.0 requeues to the tail, so other tools would reorder the queue.
-    limit = -1 if get_requeue_rules(info.facts.version).is_nack_free else UNREACHABLE_LIMIT
+def find_conflict(queue: Queue, policies: VhostPolicies, regular: Policy | None) -> str:
+    """Return why an operator policy would be ignored, or would hide another one."""
+    if regular and DELIVERY_LIMIT in regular.keys:
+        return f"An operator policy can’t remove the delivery limit that the policy {regular.name} sets."
+    others = [policy for policy in policies.operator_policies if policy.name != build_limit_policy_name(queue.name)]
+    if other := find_matching_policy(others, queue.vhost, queue.name, "quorum"):
+        return f"Only one operator policy applies to a queue, and {other.name} already matches this one."
+    return ""
+
+
+def build_operator_policy(vhost: str, name: str, queues: Iterable[str], version: str) -> Policy:
+    # With -1, RabbitMQ 4.0 requeues to the tail, so other tools would reorder the queue.
+    limit = -1 if get_requeue_rules(version).is_nack_free else UNREACHABLE_LIMIT
     return Policy(
-        vhost=info.record.vhost,
+        vhost=vhost,
         name=name,
-        pattern=f"^{re.escape(info.record.name)}$",
+        pattern="|".join(f"^{re.escape(queue)}$" for queue in queues),
         apply_to="queues",
-        priority=max(_PRIORITY, copied.priority + 1) if copied else _PRIORITY,
-        definition={**(copied.keys if copied else {}), DELIVERY_LIMIT: limit},
+        priority=_PRIORITY,
+        definition={DELIVERY_LIMIT: limit},
     )
 
 
-def _find_obstacle(info: facts.QueueInfo) -> str:
+def format_command(policy: Policy, *, operator: bool) -> str:
+    command = ["rabbitmqctl", "set_operator_policy" if operator else "set_policy"]
+    options = [f"--vhost={policy.vhost}", f"--priority={policy.priority}", f"--apply-to={policy.apply_to}"]
+    return shlex.join([*command, *options, policy.name, policy.pattern, json.dumps(policy.keys)])
+
+
+def _build_policy_for_queue(info: facts.QueueInfo) -> Policy:
     queue = info.record
-    if info.facts.queue_type != "quorum":
-        return "Remove the delivery limit from the queue’s arguments or policy."
-    if facts.is_limit_capped(queue, info.policies, info.facts.version):
-        if "x-delivery-limit" in queue.declared_arguments:
-            return "A policy can’t override the queue’s x-delivery-limit argument. Declare the queue without it."
-        return f"A policy can’t override the operator policy {queue.operator_policy}. Exclude the queue from it."
-    if info.policy and is_delivery_limit_disabled(info.policy.keys.get(DELIVERY_LIMIT)):
-        return f"An application may depend on the exact limit in the policy {info.policy.name}, so Warren keeps it."
-    return ""
+    return build_operator_policy(queue.vhost, build_limit_policy_name(queue.name), [queue.name], info.facts.version)
+
+
+def _format_own_policy_command(info: facts.QueueInfo, regular: Policy | None) -> str:
+    """Return the command for a regular policy that removes the limit, and keeps the queue's other settings.
+
+    Adding the key to the queue's policy would also remove the limit of the work queues that it matches, and make
+    RabbitMQ ignore it for classic queues. So this policy, too, matches only the one queue.
+    """
+    policy = _build_policy_for_queue(info)
+    own = msgspec.structs.replace(
+        policy,
+        name=f"unlimited-{policy.name.removeprefix(LIMIT_POLICY_PREFIX)}",
+        priority=regular.priority + 1 if regular else 1,
+        definition=get_copied_settings(regular) | policy.keys,
+    )
+    return format_command(own, operator=False)

@@ -27,18 +27,18 @@ class PolicyIgnoredError(ResponseError):
     """RabbitMQ accepted a policy, but doesn't report it as effective."""
 
 
-def save_policy(broker: Broker, policy: Policy) -> None:
+def save_policy(broker: Broker, policy: Policy, *, operator: bool = False) -> None:
     body = {
         "pattern": policy.pattern,
         "apply-to": policy.apply_to,
         "priority": policy.priority,
         "definition": policy.keys,
     }
-    _send_request(broker, "PUT", policy, msgspec.json.encode(body))
+    _send_request(broker, "PUT", policy, msgspec.json.encode(body), operator=operator)
 
 
-def delete_policy(broker: Broker, policy: Policy) -> None:
-    _send_request(broker, "DELETE", policy, None)
+def delete_policy(broker: Broker, policy: Policy, *, operator: bool = False) -> None:
+    _send_request(broker, "DELETE", policy, None, operator=operator)
 
 
 def replace_policy(broker: Broker, queue: str, old: Policy, new: Policy) -> None:
@@ -51,14 +51,18 @@ def replace_policy(broker: Broker, queue: str, old: Policy, new: Policy) -> None
         raise
 
 
-def verify_policy(broker: Broker, queue: str, policy: Policy, *, lifts_limit: bool = True) -> None:
+def verify_policy(
+    broker: Broker, queue: str, policy: Policy, *, lifts_limit: bool = True, operator: bool = False
+) -> None:
     """Raise PolicyIgnoredError unless RabbitMQ reports the policy for the queue, and no remaining delivery limit."""
     management = get_api_as_management_user(broker)
     end = clock.monotonic() + _REPORTED_WITHIN_S
     while True:
         applied = management.fetch_applied_policy(policy.vhost, queue)
         limit = applied.delivery_limit
-        if applied.policy != policy.name:
+        if operator and applied.effective_policy is None:
+            return  # before RabbitMQ 4.2.5, only the statistics show an operator policy
+        if (applied.operator_policy if operator else applied.policy) != policy.name:
             detail = f"RabbitMQ did not apply the policy {policy.name} to {queue}."
         elif lifts_limit and isinstance(limit, int) and not is_delivery_limit_disabled(limit):
             detail = f"{queue} has a delivery limit of {limit:,} despite the policy {policy.name}."
@@ -69,9 +73,11 @@ def verify_policy(broker: Broker, queue: str, policy: Policy, *, lifts_limit: bo
         clock.sleep(0.2)
 
 
-def _send_request(broker: Broker, method: str, policy: Policy, body: bytes | None) -> None:
+def _send_request(broker: Broker, method: str, policy: Policy, body: bytes | None, *, operator: bool) -> None:
     client = get_management_user_client(broker)
     path = f"{quote_path_segment(policy.vhost)}/{quote_path_segment(policy.name)}"
-    answer = client.request(method, f"{client.endpoint.management_url}/api/policies/{path}", body=body)
+    kind = "operator-policies" if operator else "policies"
+    answer = client.request(method, f"{client.endpoint.management_url}/api/{kind}/{path}", body=body)
     if answer.status >= 300 and not (method == "DELETE" and answer.status == 404):
-        raise response_errors.build_status_error(answer, client.endpoint, missing_tag="policymaker")
+        tag = "administrator" if operator else "policymaker"
+        raise response_errors.build_status_error(answer, client.endpoint, missing_tag=tag)

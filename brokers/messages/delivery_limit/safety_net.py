@@ -44,7 +44,7 @@ from brokers.rabbitmq.policies.derived import (
     derive_definition,
     is_delivery_limit_disabled,
 )
-from brokers.rabbitmq.policies.policy import find_matching_policy
+from brokers.rabbitmq.policies.policy import find_matching_policy, get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -59,7 +59,10 @@ _SILENCE_S = 20.0
 
 # High enough that a policy created meanwhile doesn't override the guard. LavinMQ allows at most 127.
 _PRIORITY = 100
-_FOLLOW_EVERY_S = 15.0
+_FOLLOW_EVERY_S = 2.0
+# What may arrive before a change is copied. With this much extra length, the policy drops only the messages that the
+# operator's own limit would already have dropped. The queue is cut to that limit when the read ends.
+_HEADROOM = {"max-length": 100_000, "max-length-bytes": 256 << 20}
 # Ends the name of the policy that keeps the vhost's TTL and length limits away from the safety queue.
 _SAFETY_SUFFIX = "-safety"
 UNREADABLE = "RabbitMQ closes the connection when Warren reads the safety queue."
@@ -108,6 +111,10 @@ class TemporaryPolicy:
     def _build(self, source: Policy | None) -> Policy:
         row = self._row
         body = build_temporary_policy(self._guard, row.queue, source, row.safety_queue)
+        definition = body["definition"]
+        arguments = self._info.record.declared_arguments
+        if get_effective_value("overflow", arguments, definition, "quorum") != "reject-publish":
+            definition |= {key: definition[key] + extra for key, extra in _HEADROOM.items() if key in definition}
         return msgspec.convert({"vhost": row.vhost, "name": row.policy, **body}, Policy)
 
     def _create_safety_queue(self) -> None:

@@ -17,7 +17,7 @@ from brokers.messages.models.archive import (
 from brokers.messages.models.failure_groups import MAX_NOTE, FailureGroup, GroupEvent, GroupState, ScanBaseline
 from brokers.messages.models.scans import NEVER_MS, Scan, ScanChunk, ScanGroup
 from brokers.messages.models.locks import MemoryReservation, QueueHold, TapSlot
-from brokers.messages.models.policy_copies import CopyProblem, PolicyCopy
+from brokers.messages.models.unlimited_queues import LimitProblem, UnlimitedQueue
 # isort: on
 
 __all__ = [
@@ -30,15 +30,14 @@ __all__ = [
     "ArchiveSettings",
     "ArchivedMessage",
     "Compaction",
-    "CopyProblem",
     "DroppedCopies",
     "FailureGroup",
     "GroupEvent",
     "GroupState",
     "LedgerBatch",
+    "LimitProblem",
     "MemoryReservation",
     "Place",
-    "PolicyCopy",
     "QueueHold",
     "RepeatFailure",
     "ReplayEdit",
@@ -47,4 +46,5 @@ __all__ = [
     "ScanChunk",
     "ScanGroup",
     "TapSlot",
+    "UnlimitedQueue",
 ]

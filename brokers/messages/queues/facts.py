@@ -211,6 +211,13 @@ def can_set_policies(broker: Broker) -> bool:
     return bool(fetch_management_user_tags(broker) & _WRITERS)
 
 
+def can_set_operator_policies(broker: Broker) -> bool:
+    """Amazon MQ disables changes to operator policies by default, even for administrators. Raises BrokerError."""
+    if "administrator" not in fetch_management_user_tags(broker):
+        return False
+    return get_api_as_management_user(broker).fetch_overview().is_op_policy_updating_enabled
+
+
 def fetch_stopped_queues(management: Management, vhost: str) -> dict[str, Queue]:
     """Return a vhost's queues that are down or starting, keyed by name. Raises BrokerError.
 

@@ -176,6 +176,8 @@ class QueueLock:
         """Renew the lease if needed. Call this often. Raises QueueBusyError if the lock was lost."""
         if clock.monotonic() - self._renewed_at > _RENEW_S:
             self.renew()
+        elif self._policy is not None:
+            self._policy.follow_changes()
 
     def report_progress(self, count: int) -> None:
         """Save the number of messages read so far, at most once per second."""

@@ -133,7 +133,9 @@ def protect_requeue(hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: Pee
             is_safe = info.facts.delivery_limit is not None and (limit or 0) >= info.facts.delivery_limit
         if is_safe or limit is None:
             return
-        if plan.guard is CrashProtection.RAISED_LIMIT and not now.facts.limit_fixed:
+        # If this read has raised the delivery counts, the messages are safer in the archive.
+        is_free = plan.guard is CrashProtection.NONE and not plan.changes.delivery_count
+        if (is_free or plan.guard is CrashProtection.RAISED_LIMIT) and not now.facts.limit_fixed:
             hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, now)
         elif replace(now.facts, consumers=info.facts.consumers).may_redirect_dead_letters:
             hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, now)

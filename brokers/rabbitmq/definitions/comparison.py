@@ -35,7 +35,7 @@ from brokers.rabbitmq.definitions.settings import (
     normalize_queue_type,
 )
 from brokers.rabbitmq.errors import quote_name
-from brokers.rabbitmq.policies.copies import is_policy_copy
+from brokers.rabbitmq.policies.copies import is_permanent_policy
 from brokers.rabbitmq.versions import parse_version_numbers
 
 _RESERVED: Final = "amq."
@@ -137,9 +137,9 @@ class Comparison:
         """Return the differences that have one of the given statuses."""
         return [difference for difference in self.differences if difference.status in statuses]
 
-    def omit_policy_copies(self) -> Comparison:
+    def omit_permanent_policies(self) -> Comparison:
         """An import can restore a policy that Warren has removed, but its absence is not drift."""
-        kept = [one for one in self.differences if not _is_policy_copy(one.section, one.object_definition)]
+        kept = [one for one in self.differences if not _is_permanent_policy(one.section, one.object_definition)]
         return replace(self, differences=kept)
 
     @property
@@ -196,8 +196,8 @@ class _Comparer:
         changes = () if current is None else diff_records(section, current, expected)
         if current is not None and not changes:
             self.result.matching.add((section, section.get_record_identity(record)))
-        elif _is_policy_copy(section, record) and (current is not None or not self.target.is_broker):
-            self._skip_record(section, record, "Warren maintains this policy. Change the policy that it copies.")
+        elif _is_permanent_policy(section, record) and (current is not None or not self.target.is_broker):
+            self._skip_record(section, record, "Warren maintains this policy.")
         elif self.target.is_broker and (reason := self._get_skip_reason(section, record)):
             self._skip_record(section, record, reason)
         elif self.target.is_broker and (reason := self._get_rejection_reason(section, record)):
@@ -321,7 +321,7 @@ class _Comparer:
         current = self.current.records[section]
         for identity in sorted(current.keys() - self.file.records[section].keys()):
             record = current[identity]
-            if _is_policy_copy(section, record):
+            if _is_permanent_policy(section, record):
                 continue
             mentioned = invalid and self.file.describe_record(section, record) in invalid
             if not mentioned and not (self.target.is_broker and self._is_built_in(section, record)):
@@ -344,8 +344,10 @@ class _Comparer:
         return section.immutable and (not name or name.startswith(_RESERVED))
 
 
-def _is_policy_copy(section: Section, record: Record) -> bool:
-    return section is POLICIES and is_policy_copy(record["name"], str(record.get("pattern")))
+def _is_permanent_policy(section: Section, record: Record) -> bool:
+    if record.get("component") == "operator_policy" and isinstance(record.get("value"), dict):
+        return is_permanent_policy(record["name"], str(record["value"].get("pattern")))
+    return section is POLICIES and is_permanent_policy(record["name"], str(record.get("pattern")))
 
 
 def _is_temporary_queue_binding(binding: Record) -> bool:

@@ -123,6 +123,7 @@ class Overview(ApiStruct, frozen=True, kw_only=True):
     node: str | None = None
     rates_mode: str | None = None
     disable_stats: bool | None = None
+    is_op_policy_updating_enabled: bool = True
     default_queue_type: str | None = None
     listeners: list[Listener] | None = None
     contexts: list[WebContext] | None = None

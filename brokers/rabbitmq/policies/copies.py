@@ -1,4 +1,4 @@
-"""Recognizes the policies that copy a queue's policy in order to remove its delivery limit, and finds their sources."""
+"""Recognizes the policies that remove a queue's delivery limit, and finds the source of one that is a copy."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def parse_single_queue(pattern: str) -> str:
     return queue if pattern == f"^{re.escape(queue)}$" else ""
 
 
-def is_policy_copy(name: str, pattern: str) -> bool:
+def is_permanent_policy(name: str, pattern: str) -> bool:
     """An operator's own policy can have the same prefix, so the name must also fit the pattern."""
     queue = parse_single_queue(pattern) if is_limit_policy(name) else ""
     return bool(queue) and name == build_limit_policy_name(queue)
 
 
 def is_own_policy(name: str, pattern: str) -> bool:
-    return is_temporary_policy(name) or is_policy_copy(name, pattern)
+    return is_temporary_policy(name) or is_permanent_policy(name, pattern)
 
 
 def get_copied_settings(policy: Policy | None) -> dict[str, Any]:

@@ -75,7 +75,7 @@ def diff_definitions(request: HttpRequest, broker_id: int, query: Query[Definiti
     Requires the administrator role.
     """
     comparison = _compare_uploaded_definitions(request, get_broker_or_404(get_api_rights(request), broker_id), query)
-    return DefinitionsDiff.from_comparison(comparison.omit_policy_copies())
+    return DefinitionsDiff.from_comparison(comparison.omit_permanent_policies())
 
 
 @router.post(

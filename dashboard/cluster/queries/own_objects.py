@@ -13,7 +13,7 @@ from brokers.core import clock
 from brokers.core.text.wording import format_truncated_list
 from brokers.detection.clients.reading import load_definitions
 from brokers.messages.delivery_limit.interrupted_reads import describe_stranded_messages
-from brokers.messages.models import PolicyCopy, QueueHold
+from brokers.messages.models import QueueHold, UnlimitedQueue
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
@@ -25,7 +25,7 @@ from brokers.rabbitmq.own_queues import (
     is_replay_exchange,
     is_tap_object,
 )
-from brokers.rabbitmq.policies.copies import is_policy_copy, parse_single_queue
+from brokers.rabbitmq.policies.copies import is_permanent_policy, parse_single_queue
 from brokers.rabbitmq.policies.vhost import is_temporary_policy
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
@@ -60,6 +60,10 @@ class OwnObject:
     destination: str = ""
 
     @property
+    def label(self) -> str:
+        return self.kind.replace("_", " ")
+
+    @property
     def removal_url_query(self) -> str:
         if self.kind != "binding":
             return urlencode({"vhost": self.vhost, "name": self.name})
@@ -68,7 +72,7 @@ class OwnObject:
 
     def __str__(self) -> str:
         # Anyone who can declare a queue chooses these names, and they can reach a terminal.
-        text = f"{self.kind.capitalize()} {self.name} in {self.vhost}: {self.purpose} {self.problem}".strip()
+        text = f"{self.label.capitalize()} {self.name} in {self.vhost}: {self.purpose} {self.problem}".strip()
         return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 
 
@@ -81,7 +85,7 @@ class OwnObjects:
 
 
 def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObjects:
-    """Query the broker with three requests that need no statistics. If that fails, use the last poll."""
+    """Query the broker with four requests that need no statistics. If that fails, use the last poll."""
     describer = _Describer(broker)
     rows = broker.objects_seen.filter(kind=Kind.VHOST, gone_ms=None).values_list("name", "detail")
     vhosts = {name: msgspec.json.decode(bytes(detail) or b"{}", type=VhostDetail) for name, detail in rows}
@@ -97,7 +101,8 @@ def fetch_own_objects(broker: Broker, *, is_reachable: bool = True) -> OwnObject
             return OwnObjects(objects, f"Vhosts that Warren has no permission to check: {names}." if closed else "")
     objects = list(_list_private_keys(broker))
     for detail in vhosts.values():
-        objects += describer.describe_policies(detail.policies or ())
+        objects += describer.describe_policies("policy", detail.policies or ())
+        objects += describer.describe_policies("operator_policy", detail.operator_policies or ())
     named = broker.objects_seen.filter(kind__in=(Kind.QUEUE, Kind.EXCHANGE), name__startswith=_PREFIX, gone_ms=None)
     for vhost, kind, name in named.values_list("vhost", "kind", "name"):
         objects += describer.describe(vhost, kind, name)
@@ -117,8 +122,10 @@ def _list_private_keys(broker: Broker) -> Iterator[OwnObject]:
 def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObject]:
     clients = get_http_clients(broker)
     # The short timeout comes first, so that a broker that is gone can be removed without a long wait.
-    yield from describer.describe_policies(Management(clients.endpoint, client=clients.management).list_policies())
+    policies = Management(clients.endpoint, client=clients.management).list_policies()
+    yield from describer.describe_policies("policy", policies)
     management = Management(clients.endpoint, client=clients.patient)
+    yield from describer.describe_policies("operator_policy", management.list_operator_policies())
     for exchange in management.list_exchange_names():
         yield from describer.describe(exchange.vhost, "exchange", exchange.name)
     for queue in management.search_queues(_PREFIX):
@@ -128,7 +135,7 @@ def _fetch_from_broker(broker: Broker, describer: _Describer) -> Iterator[OwnObj
 
 class _Describer:
     def __init__(self, broker: Broker) -> None:
-        self._copies = {(row.vhost, row.queue): row for row in PolicyCopy.objects.filter(broker=broker)}
+        self._unlimited = {(row.vhost, row.queue): row for row in UnlimitedQueue.objects.filter(broker=broker)}
         self._holds = list(QueueHold.objects.filter(broker=broker).exclude(policy=""))
         self._rules = list(broker.auto_scan_rules.all())
 
@@ -144,17 +151,17 @@ class _Describer:
             purpose = next(text for prefix, text in _PURPOSES.items() if name.startswith(prefix))
             yield self._add_read(OwnObject(vhost, kind, name, purpose))
 
-    def describe_policies(self, policies: Iterable[Policy]) -> Iterator[OwnObject]:
+    def describe_policies(self, kind: str, policies: Iterable[Policy]) -> Iterator[OwnObject]:
         for policy in policies:
             queue = parse_single_queue(policy.pattern)
-            if is_policy_copy(policy.name, policy.pattern):
-                yield self._describe_copy(policy, queue)
+            if is_permanent_policy(policy.name, policy.pattern):
+                yield self._describe_permanent_policy(kind, policy, queue)
             elif is_temporary_policy(policy.name):
                 purpose = f"Protects the messages in {queue or 'a queue'} during a read."
                 yield self._add_read(OwnObject(policy.vhost, "policy", policy.name, purpose))
 
-    def _describe_copy(self, policy: Policy, queue: str) -> OwnObject:
-        row = self._copies.get((policy.vhost, queue), PolicyCopy())
+    def _describe_permanent_policy(self, kind: str, policy: Policy, queue: str) -> OwnObject:
+        row = self._unlimited.get((policy.vhost, queue), UnlimitedQueue())
         if row.unused_since_ms:
             reason = "which is gone or no longer needs it"
         elif row.is_kept:
@@ -165,7 +172,7 @@ class _Describer:
             reason = "which this Warren doesn’t follow. Any waiting messages may be over the limit"
         purpose = f"Removes the delivery limit of {queue}, {reason}."
         problem = row.detail if row.problem else ""
-        return OwnObject(policy.vhost, "policy", policy.name, purpose, problem, unlimited_queue=queue)
+        return OwnObject(policy.vhost, kind, policy.name, purpose, problem, unlimited_queue=queue)
 
     def _add_read(self, found: OwnObject) -> OwnObject:
         for row in self._holds:

@@ -82,7 +82,8 @@ def add_broker(request: HttpRequest) -> HttpResponse:
         messages.warning(request, f"{broker.name} was added, but is not responding yet. {answer.silence}")
     else:
         messages.success(request, f"{broker.name} was added. Metrics will appear in a few seconds.")
-    return redirect_with_full_page_load(request, reverse("pages:broker", args=[broker.pk]))
+    query = {"added": 1} if form.cleaned_data["follow_dead_letters"] else None
+    return redirect_with_full_page_load(request, reverse("pages:broker", args=[broker.pk], query=query))
 
 
 @_secret

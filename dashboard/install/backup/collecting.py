@@ -6,7 +6,7 @@ from brokers.core import clock
 from brokers.core.database_id import read_database_id
 from brokers.messages.auto_scans.collected import get_collected_queues
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.models import PolicyCopy
+from brokers.messages.models import UnlimitedQueue
 
 
 class CollectingMerge:
@@ -35,7 +35,7 @@ class CollectingMerge:
 
 def take_over_from(source_id: str) -> None:
     """After a move, this database is the original."""
-    for model in CollectedQueue, PolicyCopy:
+    for model in CollectedQueue, UnlimitedQueue:
         model.objects.filter(database_id=source_id).update(database_id=read_database_id())
 
 

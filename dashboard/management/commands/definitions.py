@@ -67,7 +67,7 @@ class _LocalTransport:
         return acting.load_backup(get_command_line_actor(), self.broker, None)
 
     def diff_file(self, options: Namespace) -> Json:
-        comparison = self._compare_with_file(options).omit_policy_copies()
+        comparison = self._compare_with_file(options).omit_permanent_policies()
         return DefinitionsDiff.from_comparison(comparison).model_dump(mode="json")
 
     def import_file(self, options: Namespace, on_diff: Callable[[Json], None]) -> Json:

@@ -18,8 +18,8 @@ from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.limit_policy import (
-    SET_POLICY,
     apply_limit_policy,
+    get_operation,
     preview_limit_policy,
     require_policy_permission,
 )
@@ -43,17 +43,19 @@ class ScanPlan(Schema):
 
 
 class LimitPolicy(Schema):
-    """The permanent policy that removes one queue's delivery limit."""
+    """The operator policy that removes one queue's delivery limit."""
 
     state: LimitPolicyState = Field(
-        description="`outdated`: the policy that it copied has changed. `overridden`: the queue has a limit again."
+        description="`overridden`: the queue has a limit again. `outdated`: a policy copy from 1.3 needs an update."
     )
     detail: str
-    policy: dict[str, Any] | None = Field(description="The policy that would be saved. Null if there is nothing to do.")
-    copied_from: str | None = Field(description="The policy whose other settings are kept.")
-    can_apply: bool = Field(description="Whether there is a policy to save, and Warren has the policymaker tag.")
+    policy: dict[str, Any] | None = Field(
+        description="The operator policy that would be saved, or an outdated copy's update. Otherwise null."
+    )
+    copied_from: str | None = Field(description="If the queue has a policy copy from 1.3, the policy that it copied.")
+    can_apply: bool = Field(description="Whether there is a policy to save, and Warren may save it.")
     command: str = Field(description="A `rabbitmqctl` command that saves the same policy.")
-    alternative: str = Field(description="A `rabbitmqctl` command for a policy that you can manage instead.")
+    alternative: str = Field(description="A `rabbitmqctl` command for a regular policy that you can manage instead.")
     preview: PreviewOut | None = Field(None, description="After a dry run, the messages that saving would drop.")
     entry: int | None = Field(None, description="After saving, the audit log entry, which can be undone.")
 
@@ -90,11 +92,11 @@ def get_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str
     f"{_QUEUE}/limit-policy", operation_id="save_limit_policy", response=LimitPolicy, summary="Remove a delivery limit"
 )
 def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str, body: Confirmable) -> dict[str, Any]:
-    """Create or update the policy, unless the queue needs no change. Requires the administrator role.
+    """Save the operator policy, unless the queue needs no change. Requires the administrator role on the broker.
 
-    Warren keeps this policy in line with the one that it copies, and removes it once the queue is gone, or is empty and
-    not followed. If you delete it earlier, the next requeue can destroy the queue's messages. The response is 409 if a
-    policy can't remove the limit, or if an unconfirmed update would drop messages.
+    It replaces a policy copy from 1.3. Warren removes it once the queue is gone, or is empty and not followed. If you
+    delete it earlier, the next requeue can destroy the queue's messages. The response is 409 if an operator policy
+    can't remove the limit, or if the unconfirmed update of an outdated copy would drop messages.
     """
     actor = get_api_actor(request)
     broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
@@ -103,11 +105,13 @@ def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: st
         plan = preview_limit_policy(actor, broker, place, queue)
     answer = _serialize_plan(plan)
     if body.dry_run and plan.policy is not None:
-        answer["preview"] = PreviewOut.from_preview(actor, preview_operation(actor, broker, SET_POLICY, plan.values))
+        answer["preview"] = PreviewOut.from_preview(
+            actor, preview_operation(actor, broker, get_operation(plan), plan.values)
+        )
     if body.dry_run or plan.state in {LimitPolicyState.APPLIED, LimitPolicyState.NOT_NEEDED}:
         return answer
     result = apply_limit_policy(actor, broker, place, queue, body.to_consent())
-    saved = LimitPolicyPlan(LimitPolicyState.APPLIED, result.detail, copied=plan.copied)
+    saved = LimitPolicyPlan(LimitPolicyState.APPLIED, result.detail)
     return _serialize_plan(saved) | {"entry": result.entry_id}
 
 
@@ -116,7 +120,7 @@ def _serialize_plan(plan: LimitPolicyPlan) -> dict[str, Any]:
         "state": plan.state,
         "detail": plan.detail,
         "policy": plan.values or None,
-        "copied_from": plan.copied.name if plan.copied else None,
+        "copied_from": plan.source.name if plan.source else None,
         "can_apply": plan.can_apply,
         "command": plan.command,
         "alternative": plan.alternative,

@@ -22,7 +22,7 @@ from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue, Fol
 from brokers.messages.auto_scans.read import predict_memory_obstacle
 from brokers.messages.auto_scans.safety import Obstacle
 from brokers.messages.auto_scans.status import PAUSED
-from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, plan_limit_policy
 from brokers.messages.queues import facts
 from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind
@@ -125,7 +125,7 @@ class _Checker:
 
     @cached_property
     def _can_set_policies(self) -> bool:
-        return facts.can_set_policies(self._broker)
+        return facts.can_set_operator_policies(self._broker)
 
     def check(self, vhost: str, name: str) -> QueuePreview:
         obstacle = PAUSED if self._broker.paused else checks.find_obstacle_in_role(self._broker, vhost, name)
@@ -196,6 +196,7 @@ class _Checker:
             return Verdict(sets_policy=True)
         obstacle = find_obstacle(info)
         if obstacle and not self._can_set_policies:
-            remedy = f"Warren’s management user lacks the policymaker tag, so remove the limit yourself: {plan.command}"
+            remedy = f"{CANNOT_APPLY} Remove the limit yourself: {plan.command}"
+            remedy += f" Or maintain a regular policy for this queue alone: {plan.alternative}"
             return Verdict(Obstacle(obstacle.reason, remedy))
         return Verdict(obstacle)

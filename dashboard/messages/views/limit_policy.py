@@ -7,26 +7,40 @@ from typing import Any
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.auto_scans.status import get_auto_scan_status
-from brokers.messages.delivery_limit.permanent_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, LimitPolicyState
+from brokers.messages.queues.facts import can_set_operator_policies
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
-from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
+from dashboard.accounts.guards import (
+    describe_missing_role,
+    get_broker_or_404,
+    require_global_admin,
+    require_vhost_access,
+)
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.failures import convert_broker_errors
 from dashboard.common.queues.definition import humanize_setting_value
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
-from dashboard.messages.actions.limit_policy import SET_POLICY, apply_limit_policy, preview_limit_policy
+from dashboard.messages.actions.limit_policy import (
+    SET_POLICY,
+    apply_limit_policy,
+    describe_missing_access,
+    get_operation,
+    preview_limit_policy,
+)
+from dashboard.messages.queries.limit_commands import build_limit_commands
 from dashboard.messages.queries.selected import is_archive_requested, read_param
 from dashboard.messages.views.scans import get_queue_or_404
 from dashboard.operations.actions.operations import preview_operation
@@ -51,6 +65,26 @@ def limit_policy_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "messages/limit_policy_notice.html", context)
 
 
+@require_safe
+@require_global_admin
+def limit_commands_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
+    rights = get_request_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    commands = build_limit_commands(broker)
+    context = {
+        "broker": broker,
+        "commands": commands,
+        "missing_access": CANNOT_APPLY,
+        "overview_url": reverse("pages:broker", args=[broker_id]),
+    }
+    try:
+        with convert_broker_errors(rights, broker):
+            context["can_apply"] = bool(commands) and can_set_operator_policies(broker)
+    except ActionRefusedError as error:
+        context["missing_access"] = str(error)
+    return render(request, "messages/limit_commands.html", context)
+
+
 @require_http_methods(["GET", "POST"])
 def limit_policy_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
     queue, broker = get_queue_or_404(request, broker_id)
@@ -73,10 +107,10 @@ def limit_policy_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
             return redirect(back_url)
     context = {"back_url": back_url, "error": refusal} | _build_context(request, broker, queue)
     if not can_run_operation(actor.rights, SET_POLICY, broker_id, queue.vhost):
-        context["missing"] = describe_missing_role(actor.rights, Role.ADMINISTRATOR, broker, queue.vhost)
+        context["missing"] = describe_missing_role(actor.rights, Role.ADMINISTRATOR, broker)
     elif (plan := context.get("plan")) and plan.can_apply and plan.state is LimitPolicyState.OUTDATED:
         try:
-            context["preview"] = preview_operation(actor, broker, SET_POLICY, plan.values, patient=False)
+            context["preview"] = preview_operation(actor, broker, get_operation(plan), plan.values, patient=False)
         except ActionRefusedError as error:
             context["error"] = str(error)
     status = HTTPStatus.UNPROCESSABLE_ENTITY if refusal else HTTPStatus.OK
@@ -89,11 +123,15 @@ def _build_context(request: HttpRequest, broker: Broker, queue: VisibleQueue) ->
         plan = preview_limit_policy(get_request_actor(request), broker, queue.vhost, queue.name)
     except ActionRefusedError as error:
         return context | {"error": str(error)}
-    return context | {"plan": plan, "settings": _compare_settings(plan)}
+    return context | {
+        "plan": plan,
+        "settings": _compare_settings(plan),
+        "missing_access": describe_missing_access(plan),
+    }
 
 
 def _compare_settings(plan: LimitPolicyPlan) -> list[tuple[str, object, object]]:
-    old = plan.current.keys if plan.current else {}
+    old = plan.copy.keys if plan.copy and not plan.is_operator_policy else {}
     new = plan.policy.keys if plan.policy else {}
     return [(key, _format_setting(old, key), _format_setting(new, key)) for key in sorted({*old, *new})]
 
@@ -107,4 +145,5 @@ def _format_setting(settings: dict[str, Any], key: str) -> str:
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/dead-letters/limit-policy", limit_policy_dialog, name="limit_policy"),
     path("brokers/<id:broker_id>/dead-letters/limit-policy/notice", limit_policy_notice, name="limit_policy_notice"),
+    path("brokers/<id:broker_id>/dead-letters/limit-policy/commands", limit_commands_notice, name="limit_commands"),
 ]

@@ -66,7 +66,7 @@ def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: 
             "This policy applies to "
             f"{format_count_with_noun(sum(queue.get(kind) == values['name'] for queue in queues), 'queue')}."
         )
-    if kind == "policy" and is_limit_policy(values["name"]):
+    if kind in {"policy", "operator_policy"} and is_limit_policy(values["name"]):
         yield "If this restores the queue’s delivery limit, Warren may have to stop following the queue."
     if kind == "exchange" and is_replay_exchange(values["name"]):
         yield "If a consumer retries a replayed message through this exchange, the retry can be lost."
@@ -145,7 +145,7 @@ def describe_policy_caveats(change: Change, *, drops_messages: bool) -> Iterator
 
 def add_delivery_limit_warning(result: str, steps: Sequence[Step]) -> str:
     """Add a warning to a result if the steps restored a delivery limit, because scripts can skip the preview."""
-    if any(step.operation == "policy.delete" and is_limit_policy(step.values["name"]) for step in steps):
+    if any(step.operation.endswith("policy.delete") and is_limit_policy(step.values["name"]) for step in steps):
         return f"{result} If the queue has a delivery limit again, the next requeue can destroy its messages."
     return result
 

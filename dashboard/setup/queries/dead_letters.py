@@ -11,6 +11,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry.models import Broker
 from brokers.registry.selection import is_dead_letter_detail
 from dashboard.messages.queries.auto_scans import FOLLOW_TERMS
+from dashboard.messages.queries.limit_commands import build_limit_commands
 from dashboard.setup.queries.check import Button, Check
 
 
@@ -39,7 +40,9 @@ def _check_broker(broker: Broker) -> Check:
     if blocked := followed & _list_blocked_queues(broker):
         confirm = [Button("Confirm…", f"{url}&broker={broker.pk}&include=*", "dialog")] if followed == queues else []
         text = f"Warren can’t follow {len(blocked):,} of {total} yet."
-        return Check(text, subject=broker.name, buttons=(*confirm, review))
+        if commands := build_limit_commands(broker) or "":
+            text += " If Warren may not set operator policies, remove the delivery limits with this command."
+        return Check(text, subject=broker.name, code=commands, buttons=(*confirm, review))
     # Leaving out some queues is the administrator's choice.
     return Check(f"Following {len(followed):,} of {total}.", is_done=True, subject=broker.name, buttons=(review,))
 

@@ -58,7 +58,9 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
         found += _iter_other_events(rights, problem, start_ms)
     if problem.fault.code in {SHORTER_RETENTION, COLLECTING_STOPPED, COLLECTING_AMQP10, POLICY_COPY, DAMAGED}:
         # Saving Warren's policy isn't the cause, and undoing that can destroy messages.
-        found = [event for event in found if not (event.action == "policy.set" and is_limit_policy(event.summary))]
+        found = [
+            event for event in found if not (event.action.endswith("policy.set") and is_limit_policy(event.summary))
+        ]
     if is_failing_work(problem) or problem.fault.is_failure_group:
         # A replay is a response to failures. It adds to them only if its messages failed again.
         found = [event for event in found if event.action not in _REPLAYS or event.has_failed_again]

@@ -186,7 +186,7 @@ def test_the_first_backlog_stops_if_the_policy_disappears(broker, site, slow_sto
     confirm_collecting(site.broker, site.vhost, QUEUE)
     with run_worker():
         wait_until(read_archive, 30, "collecting has begun")
-        site.server.api("DELETE", f"policies/{site.vhost}/{build_limit_policy_name(QUEUE)}")
+        site.server.api("DELETE", f"operator-policies/{site.vhost}/{build_limit_policy_name(QUEUE)}")
         wait_until(lambda: "delivery limit" in get_reason(), 25, "collecting has stopped")
     assert 0 < site.count(QUEUE)[0] == 500 - len(read_archive())
 

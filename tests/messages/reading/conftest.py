@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import shlex
 from collections.abc import Iterator
 from itertools import islice
 from urllib.parse import quote, urlencode
@@ -51,8 +53,29 @@ class Incident(Site):
         body = {"pattern": ".*", "apply-to": "queues", "priority": priority, "definition": definition}
         self.server.api("PUT", f"{kind}/{self.vhost}/{name}", body)
 
-    def fetch_policies(self) -> dict[str, dict]:
-        return {policy["name"]: policy for policy in self.server.api("GET", f"policies/{self.vhost}")}
+    def fetch_policies(self, kind: str = "policies") -> dict[str, dict]:
+        return {policy["name"]: policy for policy in self.server.api("GET", f"{kind}/{self.vhost}")}
+
+    def fetch_plan(self) -> dict:
+        return self.client.get(f"{self.api_url}/limit-policy").json()
+
+    def require_operator_policy(self) -> None:
+        if not self.fetch_plan()["can_apply"]:
+            pytest.skip("An operator policy can't remove this broker's delivery limit.")
+
+    def remove_limit(self) -> None:
+        """Let Warren save its operator policy, or else set the policy that it suggests."""
+        plan = self.fetch_plan()
+        if plan["can_apply"]:
+            assert self.post(f"{self.api_url}/limit-policy").json()["state"] == "applied"
+        else:
+            self.run_command(plan["alternative"])
+
+    def run_command(self, command: str) -> None:
+        _, verb, _, priority, _, name, pattern, definition = shlex.split(command)
+        body = {"pattern": pattern, "priority": int(priority.partition("=")[2]), "definition": json.loads(definition)}
+        kind = "operator-policies" if verb == "set_operator_policy" else "policies"
+        self.server.api("PUT", f"{kind}/{self.vhost}/{name}", body | {"apply-to": "queues"})
 
     def list_problems(self) -> list:
         findings = run_detector(get_detectors()["own_objects"], self.broker).findings

@@ -1,21 +1,24 @@
-"""The permanent policy that removes one queue's delivery limit, on a real broker."""
+"""The operator policy that removes one queue's delivery limit, on a real broker."""
 
-import shlex
+import html
+import re
+import time
 
 import pytest
 
 from brokers.core import clock
+from brokers.messages.archive.storage import get_stored_messages
+from brokers.messages.auto_scans import read
+from brokers.messages.peek.peeking import peek_queue
 from brokers.messages.reading.queue_lock import release_abandoned_locks
 from brokers.messages.reading.read_decision import decide_read
-from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.common.metrics.facts import list_broker_states
-from dashboard.operations.queries.policies.preview import preview_policy_effects
-from dashboard.operations.queries.policies.reading import fetch_policies
+from tests.messages.auto_scans.site import build_body
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
+from tests.support.messages.archive import read_body
+from tests.support.waiting import wait_until
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -27,16 +30,16 @@ def open_notice(incident):
 
 
 def test_button_makes_every_read_free(incident):
+    incident.require_operator_policy()
     dialog = open_notice(incident).follow("Remove delivery limit…")
     incident.run_due_scans()
     assert incident.count_scanned("dead") is None
     # The queue's following status now has the offer.
     assert open_notice(incident).text == ""
     assert "Remove limit…" in Page.open(incident.client, incident.build_url("dead-letters/queue")).text
-    assert "stays reject-publish" in dialog.text
     dialog.press("Save policy")
     assert decide_read(incident.broker, incident.vhost, "dead", COUNT).is_free
-    assert AuditEntry.objects.filter(action="policy.set", outcome="done").count() == 1
+    assert AuditEntry.objects.filter(action="operator_policy.set", outcome="done").count() == 1
 
     incident.run_due_scans(clock.DAY_MS)
     assert incident.count_scanned("dead") == COUNT
@@ -44,55 +47,114 @@ def test_button_makes_every_read_free(incident):
     incident.wait_until_ready("dead")
     assert len(incident.client.get(f"{incident.api_url}/messages").json()["messages"]) == 10
     release_abandoned_locks()
-    policy = incident.fetch_policies()[NAME]
-    assert policy["pattern"] == "^dead$"
-    assert policy["definition"] | {"delivery-limit": 20} == incident.defaults | {"delivery-limit": 20}
+    policy = incident.fetch_policies("operator-policies")[NAME]
+    assert (policy["pattern"], list(policy["definition"])) == ("^dead$", ["delivery-limit"])
+    assert NAME not in incident.fetch_policies()
     assert open_notice(incident).text == ""
     incident.assert_intact("dead")
 
 
-def test_later_policy_changes_are_reported_and_copied(incident):
-    url = f"{incident.api_url}/limit-policy"
-    assert incident.post(url, dry_run=True).json()["preview"]["messages"] == 0
-    assert NAME not in incident.fetch_policies()
-    assert incident.post(url).json()["entry"]
-    assert incident.post(url).json()["entry"] is None
-
-    rights = get_command_line_actor().rights
-    policies = fetch_policies(rights, incident.broker, *list_broker_states(rights, clock.now_ms()), incident.vhost)
-    edited = Policy(vhost=incident.vhost, name="defaults", pattern=".*", apply_to="all", definition={"max-length": 5})
-    unaffected = preview_policy_effects(policies, edited, operator=False)[-1]
-    assert (unaffected.names, "through Warren’s copy" in unaffected.title) == ("dead", True)
-
-    incident.set_policy("defaults", {"max-length": 5})
-    assert "overrides defaults, and differs in max-length, overflow" in open_notice(incident).text
-    assert incident.post(url).status_code == 409
-    assert "Up to 35 messages" in open_notice(incident).follow("Update policy…").press("Save policy").text
-
-    incident.set_policy("newer", {"delivery-limit": 30, "max-length": 700}, priority=95)
-    assert incident.client.get(url).json()["state"] == "overridden"
-    open_notice(incident).follow("Update policy…").press("Save policy")
-    assert incident.client.get(url).json()["state"] == "applied"
-    assert incident.fetch_policies()[NAME]["definition"]["max-length"] == 700
-    incident.crash_consumers("dead", 32)
+def test_raised_length_limit_of_a_followed_queue_applies_at_once(incident):
+    incident.require_operator_policy()
+    incident.set_policy("defaults", {"max-length": 100})
+    incident.post(f"{incident.api_url}/limit-policy")
+    incident.run_due_scans(clock.DAY_MS)
+    incident.set_policy("defaults", {"max-length": 5000})
+    time.sleep(0.5)
+    incident.publish("dead", 1500)
     incident.assert_intact("dead")
 
 
+def test_raised_length_limit_applies_during_a_peek_under_the_temporary_policy(incident):
+    def raise_limit(message):
+        if message.position == 1:
+            incident.set_policy("defaults", {"max-length": 5000})
+            time.sleep(0.5)
+            incident.publish("dead", 1500)
+            wait_until(lambda: incident.count("dead")[0] >= 1500, 20, "the messages have arrived")
+
+    incident.set_policy("defaults", {"max-length": 100})
+    peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=raise_limit)
+    incident.wait_until_ready("dead")
+
+
+def test_length_limit_applies_again_after_a_peek(incident):
+    incident.set_policy("defaults", {"max-length": 100})
+    peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=lambda _: incident.publish("dead", 5))
+    incident.published["dead"] = 100
+    incident.wait_until_ready("dead")
+
+
+@pytest.mark.parametrize("definition", [{"max-length": 1_000_000}, {"delivery-limit": 5}])
+def test_policy_that_is_set_during_a_scan_destroys_nothing(incident, monkeypatch, definition):
+    incident.require_operator_policy()
+    incident.post(f"{incident.api_url}/limit-policy")
+    incident.crash_consumers("dead", 21)
+    incident.wait_until_ready("dead")
+    receive = read._Read._receive
+
+    def receive_then_override(*arguments):
+        receive(*arguments)
+        incident.set_policy("top", definition, priority=100)
+        time.sleep(0.3)
+
+    monkeypatch.setattr(read._Read, "_receive", receive_then_override)
+    incident.run_due_scans(clock.DAY_MS)
+    assert "top" in incident.fetch_policies()
+    if incident.server.release >= (4, 3):
+        incident.assert_intact("dead")
+    else:
+        assert [read_body(row) for row in get_stored_messages().order_by("pk")] == list(map(build_body, range(COUNT)))
+
+
 def test_deleting_undoing_or_overriding_the_policy_warns(incident):
-    entry = incident.post(f"{incident.api_url}/limit-policy").json()["entry"]
+    incident.require_operator_policy()
+    url = f"{incident.api_url}/limit-policy"
+    assert incident.post(url, dry_run=True).json()["preview"]["messages"] == 0
+    entry = incident.post(url).json()["entry"]
+    assert incident.post(url).json()["entry"] is None
     root = f"/api/v1/brokers/{incident.broker.pk}/operations"
     place = {"vhost": incident.vhost, "name": NAME}
     override = place | {"name": "top", "pattern": ".*", "priority": 99, "definition": {"delivery-limit": 5}}
-    for path, body in (("policy.delete", place), ("policy.set", override), ("undo", {"entry": entry})):
+    for path, body in (("operator_policy.delete", place), ("policy.set", override), ("undo", {"entry": entry})):
         preview = incident.post(f"{root}/{path}", **body, dry_run=True).json()["preview"]
         assert f"The next requeue can destroy up to {COUNT} messages" in preview["summary"]
     undone = incident.post(f"{root}/undo", entry=entry).json()
     assert (undone["deleted_messages"], "next requeue can destroy" in undone["sentence"]) == (0, True)
-    assert NAME not in incident.fetch_policies()
+    assert NAME not in incident.fetch_policies("operator-policies")
     incident.assert_intact("dead")
 
 
+@pytest.mark.parametrize(
+    ("kind", "definition"), [("policies", {"delivery-limit": 30}), ("operator-policies", {"max-length": 900})]
+)
+def test_own_policy_is_suggested_if_an_operator_policy_cant_help(incident, kind, definition):
+    incident.require_operator_policy()
+    incident.set_policy("theirs", definition, priority=3, kind=kind)
+    plan = incident.fetch_plan()
+    assert (plan["state"], plan["policy"], "theirs" in plan["detail"]) == ("unavailable", None, True)
+    assert plan["alternative"] in incident.post(f"{incident.api_url}/limit-policy").json()["detail"]
+    assert plan["alternative"] in open_notice(incident).follow("Remove delivery limit…").text
+
+    incident.run_command(plan["alternative"])
+    queues = incident.server.api("GET", f"queues/{incident.vhost}?disable_stats=true")
+    assert [queue["name"] for queue in queues if queue["policy"] == "unlimited-dead"] == ["dead"]
+    incident.run_due_scans(clock.DAY_MS)
+    assert incident.count_scanned("dead") == COUNT
+    incident.assert_intact("dead")
+
+
+def test_later_operator_policy_is_never_hidden(incident):
+    incident.require_operator_policy()
+    incident.remove_limit()
+    incident.set_policy("theirs", {"max-length": 900}, kind="operator-policies")
+    path = f"queues/{incident.vhost}/dead"
+    wait_until(lambda: incident.server.api("GET", path).get("operator_policy") == "theirs", 30, "their policy applies")
+    assert incident.fetch_plan()["state"] == "overridden"
+
+
 def test_policy_requires_the_role_the_tag_and_no_consumers(incident):
+    incident.require_operator_policy()
     url = f"{incident.api_url}/limit-policy"
     operator = signed_in(make_user("operator", Role.OPERATOR))
     assert operator.post(url, {}, "application/json").status_code == 403
@@ -100,18 +162,26 @@ def test_policy_requires_the_role_the_tag_and_no_consumers(incident):
     with incident.connection.channel() as channel:
         channel.basic_consume("work", lambda *_: None)
         assert "has consumers" in incident.post(url.replace("/dead/", "/work/")).json()["detail"]
+    commands_url = f"/brokers/{incident.broker.pk}/dead-letters/limit-policy/commands"
+    assert Page.open(incident.client, commands_url).follow("Remove limit…")
 
     server = incident.server
     user = f"reader-{incident.vhost}"
-    server.api("PUT", f"users/{user}", {"password": server.password, "tags": "monitoring"})
+    server.api("PUT", f"users/{user}", {"password": server.password, "tags": "monitoring,policymaker"})
     try:
         server.api("PUT", f"permissions/{incident.vhost}/{user}", dict.fromkeys(("configure", "write", "read"), ".*"))
         Broker.objects.update(username=user, revision=incident.broker.revision + 1)
-        plan = incident.client.get(url).json()
-        assert (plan["can_apply"], shlex.split(plan["command"])[-3:-1]) == (False, [NAME, "^dead$"])
+        plan = incident.fetch_plan()
         dialog = open_notice(incident).follow("Remove delivery limit…")
-        assert (plan["command"] in dialog.text, "Save policy" in dialog.text) == (True, False)
+        assert (plan["can_apply"], plan["command"] in dialog.text, "Save policy" in dialog.text) == (False, True, False)
         assert plan["command"] in incident.post(url).json()["detail"]
+        assert len(incident.client.get(f"{incident.api_url}/messages").json()["messages"]) == 10
+        assert NAME not in incident.fetch_policies() | incident.fetch_policies("operator-policies")
+
+        [command] = re.findall("<pre[^>]*>(.*)</pre>", incident.client.get(commands_url).text)
+        incident.run_command(html.unescape(command))
+        incident.run_due_scans(clock.DAY_MS)
+        assert incident.count_scanned("dead") == COUNT
     finally:
         server.api("DELETE", f"users/{user}")
-    assert NAME not in incident.fetch_policies()
+    incident.assert_intact("dead")

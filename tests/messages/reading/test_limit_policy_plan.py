@@ -25,10 +25,11 @@ def plan(version="4.3.6", name="dead", arguments=None, policy=None, operator=Non
     ("settings", "expected"),
     [
         ({}, {"delivery-limit": -1}),
-        ({"operator": {"max-length": 9}, "policy": {"message-ttl": 5}}, {"delivery-limit": -1, "message-ttl": 5}),
-        ({"arguments": {"x-delivery-limit": -1}, "policy": {"delivery-limit": 3}}, {"delivery-limit": -1}),
+        ({"policy": {"message-ttl": 5}}, {"delivery-limit": -1}),
         ({"version": "4.0.5"}, {"delivery-limit": 10**9}),
-        ({"version": "3.10.8", "policy": {"delivery-limit": 3}}, {"delivery-limit": 10**9}),
+        ({"operator": {"max-length": 9}}, "own policy"),
+        ({"arguments": {"x-delivery-limit": -1}, "policy": {"delivery-limit": 3}}, "own policy"),
+        ({"version": "3.10.8", "policy": {"delivery-limit": 3}}, "own policy"),
         ({"version": "3.10.8"}, "not_needed"),
         ({"arguments": {"x-delivery-limit": -1}}, "not_needed"),
         ({"version": "3.10.8", "arguments": {"x-delivery-limit": -1}}, "unavailable"),
@@ -39,7 +40,8 @@ def plan(version="4.3.6", name="dead", arguments=None, policy=None, operator=Non
 )
 def test_policy_is_offered_only_if_it_helps(settings, expected):
     planned = plan(**settings)
-    assert (planned.policy.keys if planned.policy else planned.state) == expected
+    fallback = "own policy" if planned.alternative else planned.state
+    assert (planned.policy.keys if planned.policy else fallback) == expected
 
 
 @pytest.mark.parametrize("name", ["a.dlq", "a|b (c) *", "ü" * 127, "warren-look-1"])

@@ -20,7 +20,8 @@ NAMES = ("no-delivery-limit-dead", "warren.replay.work", "warren.usage.1")
 
 
 def add_objects(incident):
-    incident.post(f"{incident.api_url}/limit-policy")
+    incident.require_operator_policy()
+    incident.remove_limit()
     incident.channel.exchange_declare("warren.replay.work", "fanout", durable=True, auto_delete=True)
     incident.channel.queue_bind("work", "warren.replay.work")
     incident.declare("warren.usage.1")
@@ -44,7 +45,7 @@ def test_settings_doctor_and_removal_list_the_same_objects(incident):
         assert escape(link) in incident.client.get(f"{url}/objects").text
         return Page.open(incident.client, link).text
 
-    assert f"destroy up to {COUNT} messages" in open_removal("policy", NAMES[0])
+    assert f"destroy up to {COUNT} messages" in open_removal("operator_policy", NAMES[0])
     assert "retries" in open_removal("exchange", NAMES[1])
 
     incident.poll()
@@ -67,8 +68,9 @@ def test_own_objects_are_not_drift(incident):
     assert compare_definitions(before, Target(after, incident.vhost)).differences == []
     assert compare_definitions(after, Target(before, incident.vhost, is_broker=False)).differences == []
     # A file that has the permanent policy can still restore it.
-    assert [one.name for one in compare_definitions(after, Target(before, incident.vhost)).differences] == [NAMES[0]]
-    incident.server.api("DELETE", f"policies/{incident.vhost}/{NAMES[0]}")
+    [difference] = compare_definitions(after, Target(before, incident.vhost)).differences
+    assert difference.name == f"{NAMES[0]} (operator_policy)"
+    incident.server.api("DELETE", f"operator-policies/{incident.vhost}/{NAMES[0]}")
     url = f"/api/v1/brokers/{incident.broker.pk}/definitions/diff?vhost={incident.vhost}"
     diff = incident.client.post(url, after, content_type="application/json").json()
     assert (diff["drift"], diff["differences"]) == (False, [])

@@ -1,7 +1,5 @@
-"""Warren's copy of a policy follows the operator's changes, on a real broker."""
+"""Warren removes its unused policies, and keeps a policy copy from 1.3 current until it is replaced."""
 
-import json
-import shlex
 import time
 from itertools import islice
 
@@ -9,6 +7,7 @@ import pytest
 from django.utils.module_loading import import_string
 
 from brokers.core import clock
+from brokers.messages.models import UnlimitedQueue
 from brokers.messages.peek.planning import CrashProtection
 from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.queue_lock import lock_queue
@@ -21,18 +20,35 @@ from tests.support.warren.pages import Page
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 NAME = "no-delivery-limit-dead"
+REPLACEABLE = "Warren’s policy copy can be replaced"
 
 
 def sync(incident):
     # Leave the copies of other tests on the shared broker alone.
     incident.broker.objects_seen.filter(kind="vhost").exclude(name=incident.vhost).update(detail=b"{}")
     for task in TASKS:
-        if task.label == "Policy copy updates":
+        if task.label == "Delivery limit policy check":
             import_string(task.run)(incident.broker.pk)
 
 
 def save_copy(incident):
-    assert incident.post(f"{incident.api_url}/limit-policy").json()["state"] == "applied"
+    """Leave what 1.3 left after an administrator had removed the limit."""
+    settings = incident.fetch_policies()["defaults"]["definition"]
+    settings.pop("delivery-limit", None)
+    limit = -1 if incident.server.release >= (4, 3) else 10**9
+    body = {
+        "pattern": "^dead$",
+        "priority": 90,
+        "apply-to": "queues",
+        "definition": settings | {"delivery-limit": limit},
+    }
+    incident.server.api("PUT", f"policies/{incident.vhost}/{NAME}", body)
+    state = {"source": "defaults", "settings": settings, "current_ms": clock.now_ms(), "removable_ms": 0}
+    UnlimitedQueue.objects.update_or_create(state, broker=incident.broker, vhost=incident.vhost, queue="dead")
+
+
+def list_titles(incident):
+    return [one.title for one in incident.list_problems()]
 
 
 def fetch_settings(incident):
@@ -59,19 +75,64 @@ def test_raised_ttl_reaches_the_queue(incident, is_followed):
     assert AuditEntry.objects.filter(action="policy_copy.update").get().outcome == "done"
 
 
-def test_copy_follows_new_deleted_and_overriding_policies(incident):
+def test_copy_follows_the_policy_below_it(incident):
     save_copy(incident)
-    for name, length, priority in (("newer", 500, 5), ("top", 600, 95)):
-        assert not incident.list_problems()
-        incident.set_policy(name, {"max-length": length, "delivery-limit": 30}, priority)
-        sync(incident)
-        assert fetch_settings(incident) == {"max-length": length}
-    assert [one.title for one in incident.list_problems()] == ["Delivery limit is back"]
+    incident.set_policy("newer", {"max-length": 500, "delivery-limit": 30}, 5)
+    sync(incident)
+    assert (fetch_settings(incident), list_titles(incident)) == ({"max-length": 500}, [])
+    incident.set_policy("top", {"max-length": 600, "delivery-limit": 30}, 95)
+    sync(incident)
+    assert (fetch_settings(incident), list_titles(incident)) == ({"max-length": 500}, ["Delivery limit is back"])
     for name in ("top", "newer", "defaults"):
         incident.server.api("DELETE", f"policies/{incident.vhost}/{name}")
     sync(incident)
-    assert (fetch_settings(incident), incident.list_problems()) == ({}, [])
+    assert (fetch_settings(incident), list_titles(incident)) == ({}, [REPLACEABLE])
     incident.assert_intact("dead")
+
+
+@pytest.mark.parametrize("way", ["page", "command", "alternative"])
+def test_copy_is_handed_over_without_a_gap(incident, way):
+    if way != "alternative":
+        incident.require_operator_policy()
+    save_copy(incident)
+    incident.crash_consumers("dead", 25)
+    sync(incident)
+    assert NAME not in incident.fetch_policies("operator-policies")
+    if way == "page":
+        [problem] = incident.list_problems()
+        assert problem.title == REPLACEABLE
+        Page.open(incident.client, dict(problem.links)["Review policy"]).press("Save policy")
+    else:
+        incident.run_command(incident.fetch_plan()[way])
+        sync(incident)
+    assert NAME not in incident.fetch_policies()
+    sync(incident)
+    assert list_titles(incident) == []
+    incident.crash_consumers("dead", 2)
+    incident.assert_intact("dead")
+
+
+def test_outdated_copy_stays_beside_the_operator_policy(incident):
+    incident.require_operator_policy()
+    incident.remove_limit()
+    save_copy(incident)
+    UnlimitedQueue.objects.update(current_ms=0)
+    incident.set_policy("defaults", {"max-length": 5})
+    sync(incident)
+    assert list_titles(incident) == ["Warren’s policy is outdated"]
+    assert incident.post(f"{incident.api_url}/limit-policy").status_code == 409
+    incident.assert_intact("dead")
+
+
+def test_operator_policy_that_no_longer_applies_is_a_problem(incident):
+    incident.require_operator_policy()
+    incident.remove_limit()
+    incident.set_policy("other", {"max-length": 600}, 95)
+    sync(incident)
+    assert list_titles(incident) == []
+    incident.set_policy("other", {"delivery-limit": 5}, 95)
+    sync(incident)
+    assert list_titles(incident) == ["Delivery limit is back"]
 
 
 def test_preview_of_an_edit_counts_what_the_copy_will_drop(incident):
@@ -89,12 +150,12 @@ def test_copy_that_is_already_outdated_opens_a_problem_with_a_preview(incident):
     for _ in range(2):
         sync(incident)
     [problem] = incident.list_problems()
-    assert f"Up to {COUNT - 5} messages" in Page.open(incident.client, dict(problem.links)["Review update"]).text
+    assert f"Up to {COUNT - 5} messages" in Page.open(incident.client, dict(problem.links)["Review policy"]).text
     incident.assert_intact("dead")
-    Page.open(incident.client, dict(problem.links)["Review update"]).press("Save policy")
+    Page.open(incident.client, dict(problem.links)["Review policy"]).press("Save policy")
     incident.set_policy("defaults", {"max-length": 7})
     sync(incident)
-    assert (fetch_settings(incident), incident.list_problems()) == ({"max-length": 7}, [])
+    assert (fetch_settings(incident), list_titles(incident)) == ({"max-length": 7}, [REPLACEABLE])
 
 
 def test_ignored_update_is_reverted_and_stops_scans(incident, monkeypatch):
@@ -118,16 +179,24 @@ def test_ignored_update_is_reverted_and_stops_scans(incident, monkeypatch):
     incident.assert_intact("dead")
 
 
-def test_copy_is_removed_only_if_unused(incident, clock):
-    def is_removed():
+@pytest.mark.parametrize("kind", ["operator-policies", "policies"])
+def test_policy_is_removed_only_if_unused(incident, clock, kind):
+    def save():
+        if kind == "policies":
+            save_copy(incident)
+        else:
+            incident.require_operator_policy()
+            incident.remove_limit()
+
+    def is_removed(wait_s=15):
         for _ in range(2):
             sync(incident)
-            clock.advance(15)
-        return NAME not in incident.fetch_policies()
+            clock.advance(wait_s)
+        return NAME not in incident.fetch_policies(kind)
 
-    save_copy(incident)
+    save()
     incident.rule.delete()
-    assert not is_removed()
+    assert not is_removed(3600)
     with incident.connection.channel() as channel:
         tags = [method.delivery_tag for method, _, _ in islice(channel.consume("dead"), COUNT)]
         incident.published["dead"] = 0
@@ -137,11 +206,13 @@ def test_copy_is_removed_only_if_unused(incident, clock):
     incident.rule.save()
     wait_until(lambda: incident.server.api("GET", f"queues/{incident.vhost}/dead")["messages"] == 0, 60, "it is empty")
     assert not is_removed()
+    # Following keeps the operator policy, but not a copy.
+    assert is_removed(3600) == (kind == "policies")
     incident.rule.delete()
     assert is_removed()
 
     incident.rule.save()
-    save_copy(incident)
+    save()
     incident.channel.queue_delete("dead")
     del incident.published["dead"]
     incident.poll()
@@ -150,24 +221,12 @@ def test_copy_is_removed_only_if_unused(incident, clock):
     assert is_removed()
 
 
-def test_operators_own_policy_replaces_the_copy_and_spares_work_queues(incident):
-    command = incident.client.get(f"{incident.api_url}/limit-policy").json()["alternative"]
-    *_, priority, _, name, pattern, definition = shlex.split(command)
-    body = {"pattern": pattern, "priority": int(priority.partition("=")[2]), "definition": json.loads(definition)}
-    incident.server.api("PUT", f"policies/{incident.vhost}/{name}", body)
-    queues = incident.server.api("GET", f"queues/{incident.vhost}?disable_stats=true")
-    assert {queue["name"]: queue["policy"] for queue in queues} == {"dead": name, "work": "defaults"}
-    incident.run_due_scans(clock.DAY_MS)
-    assert incident.count_scanned("dead") == COUNT
-    incident.assert_intact("dead")
-
-
 def test_temporary_policy_follows_changes_during_a_long_read(incident, clock):
     info = fetch_queue_info(incident.broker, incident.vhost, "dead", 1)
     with lock_queue(incident.broker, incident.vhost, "dead") as hold:
         assert hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, info)
         incident.set_policy("top", {"message-ttl": 9_000_000}, priority=200)
-        clock.advance(20)
+        clock.advance(3)
         hold.renew_if_due()
         applied = max(incident.fetch_policies().values(), key=lambda policy: policy["priority"])
         assert applied["definition"] == {"message-ttl": 9_000_000, "delivery-limit": 1_000_000}
@@ -183,19 +242,21 @@ def test_change_during_downtime_is_not_applied_unseen(incident, clock):
     incident.assert_intact("dead")
 
 
-def test_change_that_an_interrupted_reads_policy_hid_is_not_applied_unseen(incident):
+def test_interrupted_read_leaves_no_copy(incident):
+    has_operator_policy = incident.fetch_plan()["can_apply"]
     info = fetch_queue_info(incident.broker, incident.vhost, "dead", 1)
     with lock_queue(incident.broker, incident.vhost, "dead") as hold:
         assert hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, info)
         with hold.begin_read(info):
-            incident.set_policy("defaults", {"max-length": 5})
-    sync(incident)
-    assert [one.title for one in incident.list_problems()] == ["Warren’s policy is outdated"]
+            pass
+    assert set(incident.fetch_policies()) == {"defaults"}
+    assert (NAME in incident.fetch_policies("operator-policies")) == has_operator_policy
     incident.assert_intact("dead")
 
 
 def test_copied_database_leaves_the_policy_to_the_original(incident, clock, monkeypatch):
     save_copy(incident)
+    sync(incident)
     incident.assert_intact("dead")
     incident.published["dead"] = 0
     incident.poll()

@@ -60,7 +60,7 @@ def replay_to_work(incident):
     return replay(incident.broker, incident.vhost, QUEUE, target=Target(kind="queue", queue="work"))
 
 
-def test_replay_stops_after_two_attempts_and_keeps_the_protection(incident, fill):
+def test_replay_stops_after_two_attempts_and_keeps_the_messages(incident, fill):
     incident.set_policy("defaults", {"delivery-limit": 1})
     fill(incident, {})
     job = replay_to_work(incident)
@@ -70,14 +70,26 @@ def test_replay_stops_after_two_attempts_and_keeps_the_protection(incident, fill
         assert incident.count(QUEUE)[0] == 9
         assert incident.list_problems()[0].messages == 1
         return
-    assert f"no-delivery-limit-{QUEUE}" in job.detail
+    # The queue's own policy sets the limit, so an operator policy can't lift it.
+    incident.wait_until_ready(QUEUE)
+    queue_lock.release_abandoned_locks()
+    assert not [name for name in incident.fetch_policies() if name.startswith("no-delivery-limit")]
+
+
+def test_operator_policy_protects_the_messages_of_interrupted_reads(incident, fill):
+    incident.require_operator_policy()
+    if incident.server.release < (4, 3):
+        pytest.skip("Only 4.3 and later need a raised limit.")
+    fill(incident, {})
+    assert f"no-delivery-limit-{QUEUE}" in replay_to_work(incident).detail
     assert AuditEntry.objects.filter(action="policy_copy.keep").exists()
     queue_lock.release_abandoned_locks()
     sync(incident)
-    consumer = incident.server.connect(incident.vhost).channel()
-    with pytest.raises(ConnectionClosedByBroker):
-        list(consumer.consume(QUEUE, inactivity_timeout=10))
-    incident.wait_until_ready(QUEUE)
+    for _ in range(21):
+        consumer = incident.server.connect(incident.vhost).channel()
+        with pytest.raises(ConnectionClosedByBroker):
+            list(consumer.consume(QUEUE, inactivity_timeout=10))
+        incident.wait_until_ready(QUEUE)
 
 
 def test_messages_left_in_a_safety_queue_are_a_problem(incident, fill):

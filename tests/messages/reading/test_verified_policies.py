@@ -4,6 +4,7 @@ import pytest
 from django.urls import reverse
 
 from brokers.core import clock
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.delivery_limit import requeue_rules, safety_net
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek.peeking import peek_queue
@@ -35,7 +36,7 @@ def test_peek_beside_an_ignored_policy_keeps_the_messages(incident, ignored_poli
 
 
 def test_automatic_scan_beside_an_ignored_policy_keeps_the_messages(incident, ignored_policy):
-    assert incident.post(f"{incident.api_url}/limit-policy").json()["copied_from"] == "defaults"
+    incident.remove_limit()
     incident.run_due_scans(clock.DAY_MS)
     assert incident.count_scanned("dead") == COUNT
     incident.assert_intact("dead")
@@ -100,19 +101,19 @@ def test_limit_that_returns_during_a_read_destroys_nothing(incident, kind, is_pe
     if incident.server.release < (4, 3):
         pytest.skip("Messages arrive over the limit only on 4.3 and later.")
     if is_permanent:
-        incident.post(f"{incident.api_url}/limit-policy")
+        incident.remove_limit()
 
     def restore_limit(message):
         if message.position == COUNT:
             incident.set_policy("top", {"delivery-limit": 20}, priority=500, kind=kind)
 
     report = peek_queue(incident.broker, incident.vhost, "dead", COUNT, each=restore_limit)
-    assert report.archived == ArchivedMessage.objects.count() == COUNT - incident.count("dead")[0]
+    assert report.archived == get_stored_messages().count() == COUNT - incident.count("dead")[0]
     assert not [name for name in incident.fetch_policies() if name.startswith("warren")]
 
 
 def test_limit_that_returns_with_a_dead_letter_route_destroys_nothing(incident):
-    incident.post(f"{incident.api_url}/limit-policy")
+    incident.remove_limit()
 
     def restore_limit(message):
         if message.position == COUNT:

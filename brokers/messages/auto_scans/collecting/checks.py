@@ -9,7 +9,6 @@ import msgspec
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, space
 from brokers.messages.auto_scans.safety import (
-    POLICY_REMEDY,
     Obstacle,
     ReasonCode,
     find_obstacle_in_policy_copy,
@@ -190,7 +189,7 @@ def find_obstacle_in_delivery_limit(info: QueueInfo) -> Obstacle | None:
     return Obstacle(
         f"If Warren were killed during a move, RabbitMQ could drop messages that exceed the queue’s delivery limit "
         f"of {facts.delivery_limit}.",
-        POLICY_REMEDY if plan.policy else plan.detail,
+        plan.remedy,
         ReasonCode.NEEDS_POLICY if plan.policy else ReasonCode.OTHER,
     )
 

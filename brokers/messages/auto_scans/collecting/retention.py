@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from django.db.models import F, Q, QuerySet
 
 from brokers.messages.archive.expiry import extend_ttl, get_waiting_messages
 from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.auto_scans.models import CollectedQueue
-from brokers.messages.delivery_limit.permanent_policy import plan_limit_policy
+from brokers.messages.delivery_limit.permanent_policy import find_source
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.queues.facts import QueueInfo, fetch_reported_queue_info
 from brokers.metrics.series.metrics import Kind
@@ -24,8 +22,7 @@ def compute_operator_ttl(info: QueueInfo) -> int | None:
     queue = info.record
     policy = info.policy
     if policy and policy.name == build_limit_policy_name(queue.name):
-        # With a delivery limit that it can't remove, the plan wouldn't name the copied policy.
-        policy = plan_limit_policy(replace(info, facts=replace(info.facts, delivery_limit=None))).copied
+        policy = find_source(info.policies, policy)
     operator = info.policies.find_operator_policy(queue)
     keys = merge_policy_definitions(policy.keys if policy else {}, operator.keys if operator else {})
     ttl_ms = get_effective_value("message-ttl", queue.declared_arguments, keys, info.facts.queue_type)

@@ -7,15 +7,16 @@ from django.db import models
 from brokers.registry.models import Broker
 
 
-class CopyProblem(models.TextChoices):
+class LimitProblem(models.TextChoices):
+    COPY = "copy", "Warren’s policy copy can be replaced"
     OUTDATED = "outdated", "Warren’s policy is outdated"
     NOT_APPLIED = "not_applied", "Warren’s policy could not be updated"
     OVERRIDDEN = "overridden", "Delivery limit is back"
     CONSUMERS = "consumers", "Warren is keeping the delivery limit disabled"
 
 
-class PolicyCopy(models.Model):
-    """One `no-delivery-limit-` policy on a broker."""
+class UnlimitedQueue(models.Model):
+    """A queue with a `no-delivery-limit-` policy: an operator policy, or a copy of its policy from 1.3 or earlier."""
 
     # Without a constraint, the previous release can still delete a broker.
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
@@ -34,9 +35,15 @@ class PolicyCopy(models.Model):
     # The database that saved or found it. A copy of that database leaves the policy to the original.
     database_id = models.TextField(default="", db_default="")
     unused_since_ms = models.BigIntegerField(null=True)
-    # A `CopyProblem`, or empty.
+    # A `LimitProblem`, or empty.
     problem = models.CharField(max_length=20, default="")
     detail = models.TextField(default="")
 
     class Meta:
+        db_table = "letters_policycopy"
         constraints = (models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="one_copy_per_queue"),)
+
+    def save_changes(self, **values: object) -> None:
+        if changes := {name: value for name, value in values.items() if getattr(self, name) != value}:
+            UnlimitedQueue.objects.filter(pk=self.pk).update(**changes)
+            vars(self).update(changes)
