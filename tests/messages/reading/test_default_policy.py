@@ -10,7 +10,6 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.messages.delivery_limit import requeue_rules
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek.planning import CrashProtection
 from brokers.messages.reading.read_decision import decide_read, is_raised_limit_allowed
 from dashboard.accounts import tokens
@@ -19,6 +18,7 @@ from tests.integrations.cli.test_remote import warren  # noqa: F401 - a fixture
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.integrations.mcp.test_read_tools import Assistant
 from tests.messages.reading.conftest import COUNT, Incident
+from tests.support.messages.archive import get_visible_rows
 from tests.support.messages.scans import run_scan_jobs
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -93,7 +93,7 @@ class Interfaces:
             return Read(0, str(error))
         except SystemExit as end:
             status = end.code
-        assert bool(status) == ArchivedMessage.objects.exists()
+        assert bool(status) == get_visible_rows().exists()
         output, error = self.capsys.readouterr()
         return Read(len(output.splitlines()), error)
 
@@ -118,7 +118,7 @@ def untested(incident, interfaces, monkeypatch):
 
 def assert_nothing_changed(incident):
     assert list(incident.fetch_policies()) == ["defaults"]
-    assert not ArchivedMessage.objects.exists()
+    assert not get_visible_rows().exists()
     incident.assert_intact("dead")
 
 
@@ -177,7 +177,7 @@ def test_no_option_reads_nothing_on_an_untested_version(incident, interfaces):
 @pytest.mark.parametrize("interface", INTERFACES)
 def test_opting_in_archives_the_messages_on_an_untested_version(incident, interfaces, interface):
     read = interfaces.read(interface, allow_policy=True)
-    assert ArchivedMessage.objects.count() == COUNT, read.output
+    assert get_visible_rows().count() == COUNT, read.output
     assert incident.count("dead") == (0, 0)
     assert list(incident.fetch_policies()) == ["defaults"]
     if interface != "scan":

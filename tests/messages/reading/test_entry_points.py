@@ -6,13 +6,13 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.models import ArchivedMessage
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.cli.test_remote import warren  # noqa: F401 - a fixture
 from tests.integrations.mcp.test_read_tools import Assistant
 from tests.messages.reading.conftest import COUNT
 from tests.support.builders import make_user
+from tests.support.messages.archive import get_visible_rows
 from tests.support.messages.scans import run_replay_job, run_scan_jobs
 from tests.support.warren.pages import Page, signed_in
 
@@ -27,7 +27,7 @@ def require_carried_counts(broker):
 
 def assert_nothing_changed(incident):
     assert list(incident.fetch_policies()) == ["defaults"]
-    assert not ArchivedMessage.objects.exists()
+    assert not get_visible_rows().exists()
     incident.assert_intact("dead")
 
 

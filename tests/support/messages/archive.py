@@ -12,7 +12,7 @@ from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.archive.segments import read_segment
 from brokers.messages.archive.storage import insert_messages
 from brokers.messages.identity import compute_digest
-from brokers.messages.models import ArchivedMessage, ArchiveSegment
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
 from brokers.registry.models import Broker
@@ -57,3 +57,8 @@ def list_segment_bodies() -> list[bytes]:
     """Return every body that can be decrypted, whether or not a row points to it."""
     ids = ArchiveSegment.objects.values_list("pk", flat=True)
     return sorted(message.body for pk in ids for message in read_segment(pk).values())
+
+
+def get_visible_rows():
+    """Return the archive's rows, without the hidden copies of messages that were requeued."""
+    return ArchivedMessage.objects.exclude(place=Place.COPY, expires_ms__isnull=False)
