@@ -14,9 +14,8 @@ from django.db.models import Count, Min
 from brokers.core import clock
 from brokers.messages.delivery_limit.interrupted_reads import REQUEUED_WITHIN_MS
 from brokers.messages.delivery_limit.requeue_copies import PROOF_WITHIN_MS, delete_requeue_copies, get_requeue_copies
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.queues.unacked import STATS_LAG_S
-from brokers.messages.reading.queue_lock import get_read_progress
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.metrics.series.read import read_series
@@ -43,7 +42,7 @@ def settle_requeue_copies() -> None:
 def _settle_queue(broker_id: int, vhost: str, queue: str) -> None:
     now_ms = clock.now_ms()
     copies = get_requeue_copies(broker_id, vhost, queue).exclude(expires_ms=None)
-    if get_read_progress(broker_id, vhost, queue) is not None:
+    if QueueHold.objects.filter(broker=broker_id, vhost=vhost, queue=queue, claimed_until_ms__gt=now_ms).exists():
         # That read may find the messages.
         return
     # These reads were interrupted.

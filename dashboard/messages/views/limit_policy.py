@@ -71,7 +71,7 @@ def limit_commands_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     commands = build_limit_commands(broker)
-    context = {
+    context: dict[str, Any] = {
         "broker": broker,
         "commands": commands,
         "missing_access": CANNOT_APPLY,
