@@ -12,6 +12,8 @@ from tests.soak.no_harm.seeds import DLQS, SERVICES, SHORT_TTL_MS, PolicyChange,
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import wait_until
 
+# How many messages `fail` adds to each dead-letter queue.
+FAILURES = 4
 _SINKS = ("parking", "unrouted")
 
 
@@ -37,6 +39,8 @@ class Application:
         # The generated policies leave these queues alone. Before 4.0, there is no default delivery limit.
         set_policy(broker, vhost, {"delivery-limit": 20}, name="work", pattern=f"^({'|'.join(SERVICES)})$", priority=99)
         set_policy(broker, vhost, {"max-length": 1000}, name="plain", pattern=r"^(?!events)\w+$", priority=98)
+        # As Warren advises, the firehose gets no alternate exchange.
+        set_policy(broker, vhost, {"max-length": 1000}, name="trace", pattern=r"^amq\.rabbitmq\.trace$", priority=99)
         for change in scenario.policies:
             self.change_policy(change)
         for sink in _SINKS:
@@ -60,6 +64,15 @@ class Application:
 
     def unbind(self, service: str) -> None:
         self._channel.queue_unbind(service, "events", f"{service}.*")
+
+    def rebind(self, service: str) -> None:
+        self.unbind(service)
+        self.process(service, "unbound")
+        self.bind(service)
+        self.process(service, "processed")
+
+    def count_longest_dlq(self) -> int:
+        return max(count_ready(self._channel, dlq) for dlq in DLQS)
 
     def process(self, service: str, kind: str, count: int = 3) -> None:
         for _ in range(count):

@@ -15,7 +15,8 @@ def list_differences(control: Fates, watched: Fates, held: dict[str, str]) -> li
     differences = []
     for label, expected in control.items():
         found = watched[label]
-        if found == expected or (not found and label in held):
+        # If a policy changes just before a requeue, RabbitMQ can drop or dead-letter a message that Warren holds.
+        if found == expected or (found in ([], ["parking"]) and label in held):
             continue
         if expected in _OVERFLOWED and len(found) == 1 and space[found[0]]:
             space[found[0]] -= 1

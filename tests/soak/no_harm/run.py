@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 from tests.soak.no_harm.application import Application
+from tests.soak.no_harm.disturbances import Operator
 from tests.soak.no_harm.judge import list_differences
+from tests.soak.no_harm.moments import disturb_once
 from tests.soak.no_harm.seeds import DLQS, LONG_TTL_MS, SERVICES, PolicyChange, Scenario
 from tests.soak.no_harm.warren import Warren
 
 _READS = {"peek", "scan", "automatic scan", "collect", "tap"}
-# A tap can't notice a binding that is back before its next check. The README's limits state this loss.
-_BRIEFLY_UNBOUND = "briefly unbound"
+_ROUNDS = 3
 
 
 class Run:
-    def __init__(self, scenario: Scenario, control: Application, watched: Application, warren: Warren) -> None:
+    def __init__(
+        self, scenario: Scenario, control: Application, watched: Application, warren: Warren, operator: Operator
+    ) -> None:
         self.log: list[object] = [scenario]
         self.faults: list[str] = []
-        self.unnoticed: set[str] = set()
+        self.disturbances = Counter[str]()
+        self.lost = 0
         self._scenario = scenario
         self._chance = random.Random(f"steps {scenario.seed}")
         self._control = control
         self._watched = watched
         self._warren = warren
+        self._operator = operator
 
     def play(self) -> None:
         self._apply(Application.fail)
@@ -38,6 +45,7 @@ class Run:
         for change in self._scenario.changes:
             self._change_policy(change)
             self._read(self._chance.choice(DLQS))
+        self._work_while_disturbed()
         self._add_reader(self._chance.choice(DLQS))
         self._count_messages(may_expire=before_changes)
 
@@ -45,11 +53,9 @@ class Run:
         self._apply(Application.wait_for_statistics)
         held = self._warren.list_held()
         self._apply(Application.drain)
-        if not self._warren.reported["tap"]:
-            gone = (label for label, fate in self._watched.fates.items() if not fate)
-            self.unnoticed = {label for label in gone if label.endswith(_BRIEFLY_UNBOUND)}
-        expected = {label: fate for label, fate in self._control.fates.items() if label not in self.unnoticed}
-        self.faults += list_differences(expected, self._watched.fates, held)
+        self.faults += list_differences(self._control.fates, self._watched.fates, held)
+        survivors = (label for label, fate in self._control.fates.items() if fate)
+        self.lost = sum(not self._watched.fates[label] and label not in held for label in survivors)
         if len(held) != self._warren.reported.total():
             self.faults.append(f"Warren holds {held}, but reported {self._warren.reported}.")
         if self._scenario.is_default and (unread := _READS - set(+self._warren.reads)):
@@ -69,26 +75,51 @@ class Run:
         if self._chance.random() < 0.4:
             self._use(self._warren.unfollow, self._chance.choice(("scan.dlq", "collect.dlq")))
         self._apply(Application.change_policy, change)
-        self._pass_minute()
         self._apply(Application.fail)
         self._pass_minute()
 
     def _deploy_under_tap(self) -> None:
         service = self._chance.choice(SERVICES)
-        target = self._chance.choice((("queue", service), ("exchange", "events")))
-        ending = self._chance.choice(("stop", "rebind", "rebind at once"))
-        self.log.append(("tap", *target, ending))
-        with self._warren.tap(*target):
+        with self._tap(service):
             self._apply(Application.process, service, "processed")
             self._warren.wait_for_tapped_message()
+            self._apply(Application.rebind, service)
             self._apply(Application.unbind, service)
-            self._apply(Application.process, service, _BRIEFLY_UNBOUND if ending == "rebind at once" else "unbound")
-            if ending == "rebind":
-                self._warren.wait_for_tap_to_unbind(service)
-            if ending != "stop":
-                self._apply(Application.bind, service)
-                self._apply(Application.process, service, "processed")
+            self._apply(Application.process, service, "unbound")
         self._apply(Application.bind, service)
+
+    def _tap(self, service: str) -> AbstractContextManager[None]:
+        target = self._chance.choice((("queue", service), ("exchange", "events")))
+        self.log.append(("tap", *target))
+        return self._warren.tap(*target)
+
+    def _work_while_disturbed(self) -> None:
+        """Warren gets no time to notice these changes, and the broker's statistics get none to catch up."""
+        for step in self._operator.plan_start(self._control.count_longest_dlq()):
+            self._apply(*step)
+        self._pass_minute()
+        for mode in ("scan", "collect"):
+            if not self._warren.is_following(f"{mode}.dlq"):
+                self._use(self._warren.follow, f"{mode}.dlq", mode)
+        for _ in range(_ROUNDS):
+            with self._tap(self._chance.choice(SERVICES)):
+                with disturb_once(self._chance, self._disturb):
+                    self._use(self._warren.peek, self._chance.choice(DLQS), 100, allow_policy=True)
+                with disturb_once(self._chance, self._disturb):
+                    self._use(self._warren.scan, self._chance.choice(DLQS))
+            with disturb_once(self._chance, self._disturb):
+                self._use(self._warren.work, self._chance.choice((5, 60, 600)))
+        self._pass_minute()
+
+    def _disturb(self, moment: str) -> None:
+        kind, steps = self._operator.plan_disturbance(self._control.count_longest_dlq())
+        self.log.append(f"{kind}, {moment}:")
+        self.disturbances[f"{kind}, {moment}"] += 1
+        self.log += [(step.__name__, *arguments) for step, *arguments in steps]
+        # The watched vhost comes first and without pauses, so that its traffic follows its change at once.
+        for application in (self._watched, self._control):
+            for step, *arguments in steps:
+                step(application, *arguments)
 
     def _add_reader(self, queue: str) -> None:
         if self._chance.random() < 0.5:

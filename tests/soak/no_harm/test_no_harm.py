@@ -7,7 +7,9 @@ from functools import cache
 
 import pytest
 
+from tests.messages.tap.support import set_tracing
 from tests.soak.no_harm.application import Application
+from tests.soak.no_harm.disturbances import Operator
 from tests.soak.no_harm.policy_keys import fetch_policy_samples
 from tests.soak.no_harm.run import Run
 from tests.soak.no_harm.seeds import generate_scenario
@@ -74,15 +76,20 @@ def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock
 
         control = start_application("control")
         watched = start_application("watched")
+        set_tracing(broker, watched.vhost)
         warren = Warren(broker, watched.vhost, clock)
-        run = Run(scenario, control, watched, warren)
+        run = Run(scenario, control, watched, warren, Operator(seed, samples))
         run.play()
     totals = {
-        f"RabbitMQ {broker.version}, {len(samples)} policy keys": {"seeds": 1, "messages": len(watched.fates)},
+        f"RabbitMQ {broker.version}, {len(samples)} policy keys": {
+            "seeds": 1,
+            "messages": len(watched.fates),
+            "lost": run.lost,
+        },
         "Reads that returned messages": dict(warren.reads),
         "Seeds with a refusal": dict.fromkeys(warren.refusals, 1),
         "Held messages": dict(warren.reported),
-        "Lost messages": {"under a tap, whose binding was back before its next check": len(run.unnoticed)},
+        "Disturbances": dict(run.disturbances),
     }
     request.node.user_properties.append(("no_harm", totals))
     if run.faults:

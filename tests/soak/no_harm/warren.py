@@ -20,7 +20,7 @@ from dashboard.accounts.tokens import create_token
 from dashboard.messages.actions.tap_feed import TapFeed
 from dashboard.schedule import TASKS
 from tests.messages.auto_scans.site import poll_now
-from tests.messages.tap.support import list_tap_bindings, watch
+from tests.messages.tap.support import watch
 from tests.soak.no_harm.application import parse_label
 from tests.support.builders import make_user
 from tests.support.clock import Clock
@@ -73,6 +73,9 @@ class Warren:
         rule = {"broker_id": self._broker.pk, "mode": mode, "allow_policy": True, "raise_delivery_counts": True}
         self._call("POST", "automatic-scans/rules", read=f"follow ({mode})", queues=[place], **place, **rule)
 
+    def is_following(self, queue: str) -> bool:
+        return any(rule["queue"] == queue for rule in self._call("GET", "automatic-scans/rules")["items"])
+
     def unfollow(self, queue: str) -> None:
         for rule in self._call("GET", "automatic-scans/rules")["items"]:
             if rule["queue"] == queue:
@@ -85,17 +88,11 @@ class Warren:
             yield
         status = TapFeed(session).get_status()
         self.reads["tap"] += bool(status.received)
-        # The default lets the test run on 1.2, which keeps none.
-        self.reported["tap"] += getattr(status, "safety_copies", 0)
         if status.failed:
             self._record_refusal("tap", status.end_reason)
 
     def wait_for_tapped_message(self) -> None:
         wait_until(lambda: self._tap.buffer.received or self._tap.ended.is_set(), 120, "the tap receives a message")
-
-    def wait_for_tap_to_unbind(self, service: str) -> None:
-        binding = "events", f"{service}.*"
-        wait_until(lambda: binding not in list_tap_bindings(self._server, self._vhost), 120, "the tap unbinds")
 
     def list_held(self) -> dict[str, str]:
         """Return the source of each message that the API lists in the archive or among the safety copies."""
