@@ -29,11 +29,13 @@ from brokers.rabbitmq.definitions.sections import (
 from brokers.rabbitmq.definitions.settings import (
     QUEUE_TYPE,
     Change,
+    describe_invalid_argument,
     diff_records,
     get_vhost_settings,
     list_non_default_settings,
     normalize_queue_type,
 )
+from brokers.rabbitmq.definitions.users import keep_password
 from brokers.rabbitmq.errors import quote_name
 from brokers.rabbitmq.policies.copies import is_permanent_policy
 from brokers.rabbitmq.versions import parse_version_numbers
@@ -192,6 +194,13 @@ class _Comparer:
             reason = "Parameters require the administrator role on the whole broker."
             self._skip_record(section, record, reason, problem=True)
             return
+        if (
+            section is USERS
+            and current is not None
+            and self.target.is_broker
+            and self.file.omits_password[record["name"]]
+        ):
+            record = keep_password(record, current)
         expected = self._predict_record_after_import(section, record, current)
         changes = () if current is None else diff_records(section, current, expected)
         if current is not None and not changes:
@@ -200,6 +209,9 @@ class _Comparer:
             self._skip_record(section, record, "Warren maintains this policy.")
         elif self.target.is_broker and (reason := self._get_skip_reason(section, record)):
             self._skip_record(section, record, reason)
+        elif self.target.is_broker and (reason := describe_invalid_argument(section, record)):
+            what = self.file.describe_record(section, record)
+            self.result.left_out.append(SkippedEntry(what, reason, problem=True, stops_import=True))
         elif self.target.is_broker and (reason := self._get_rejection_reason(section, record)):
             self._skip_record(section, record, reason, problem=True)
         elif current is None:

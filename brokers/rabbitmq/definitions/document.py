@@ -23,7 +23,7 @@ from brokers.rabbitmq.definitions.sections import (
     to_canonical_json,
 )
 from brokers.rabbitmq.definitions.settings import get_vhost_tags
-from brokers.rabbitmq.definitions.users import normalize_user
+from brokers.rabbitmq.definitions.users import normalize_user, omits_password
 from brokers.rabbitmq.errors import quote_name, truncate_as_single_line
 
 # Top-level keys that describe the file.
@@ -70,11 +70,13 @@ class SkippedEntry:
     """An entry in a definitions file that won't be imported.
 
     `problem` is true if the entry is skipped because of an error, and false if skipping it is harmless.
+    `stops_import` is true if a script's import applies nothing until the entry is fixed.
     """
 
     what: str
     reason: str
     problem: bool = False
+    stops_import: bool = False
 
 
 @dataclass(slots=True)
@@ -87,6 +89,8 @@ class Definitions:
         default_factory=lambda: {section: {} for section in SECTIONS.values()}
     )
     left_out: list[SkippedEntry] = field(default_factory=list)
+    # Whether each user's record has no password field. The normalized record then has an empty hash.
+    omits_password: dict[str, bool] = field(default_factory=dict)
 
     def describe_record(self, section: Section, record: Mapping[str, Any]) -> str:
         """Return a label for a record, such as `queue orders`.
@@ -229,6 +233,7 @@ def _add_record(definitions: Definitions, section: Section, raw: Mapping[str, An
         permissions = record.get("permissions") or {}
         if not isinstance(permissions, dict) or not all(isinstance(row, dict) for row in permissions.values()):
             raise InvalidRecordError("“permissions” must have an object for each vhost.")
+        definitions.omits_password[record["name"]] = omits_password(record)
         record = normalize_user(record, definitions.version)
         for vhost, row in permissions.items():
             _add_record(definitions, PERMISSIONS, {**row, "vhost": vhost, "user": record["name"]})

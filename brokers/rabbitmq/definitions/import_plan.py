@@ -102,7 +102,7 @@ def plan_import(differences: Sequence[Difference]) -> list[Batch]:
 
 def list_import_steps(differences: Sequence[Difference]) -> list[Step]:
     """Return the operations that an import amounts to, for predicting what it would destroy."""
-    steps = []
+    steps: list[Step] = []
     for batch in plan_import(differences):
         if batch.step is None:
             steps += filter(None, (convert_to_step(one.section, one.object_definition) for one in batch.differences))

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from brokers.rabbitmq.definitions.sections import (
     BINDINGS,
+    EXCHANGES,
     QUEUES,
     USERS,
     VHOSTS,
@@ -19,6 +20,7 @@ from brokers.rabbitmq.definitions.sections import (
 )
 from brokers.rabbitmq.definitions.users import has_password, has_same_password, parse_tags
 from brokers.rabbitmq.errors import truncate_as_single_line
+from brokers.rabbitmq.operations.arguments import describe_invalid_type
 from brokers.rabbitmq.secrets import MASK, hide_secrets
 
 QUEUE_TYPE: Final = "x-queue-type"
@@ -91,6 +93,18 @@ def flatten_settings(section: Section, record: Record) -> dict[str, Any]:
     if section is QUEUES:
         settings[QUEUE_TYPE] = normalize_queue_type(settings.get(QUEUE_TYPE)) or "classic"
     return settings
+
+
+def describe_invalid_argument(section: Section, record: Record) -> str:
+    """Return an error message if a normalized record has a known argument or policy key of the wrong type."""
+    if section in (QUEUES, EXCHANGES):
+        arguments = record["arguments"]
+        if section is EXCHANGES:
+            return describe_invalid_type({key: arguments[key] for key in arguments.keys() & {"alternate-exchange"}})
+        return describe_invalid_type(arguments, "x-")
+    policy = record["value"] if record.get("component") == "operator_policy" else record
+    definition = policy.get("definition") if isinstance(policy, dict) else None
+    return describe_invalid_type(definition) if isinstance(definition, dict) else ""
 
 
 def diff_records(section: Section, old: Record, new: Record) -> tuple[Change, ...]:

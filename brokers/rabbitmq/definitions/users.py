@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
+from collections.abc import Mapping
 from typing import Any, Final
 
 from brokers.rabbitmq.definitions.sections import InvalidRecordError, Record
@@ -13,6 +14,7 @@ _PREFIX: Final = "rabbit_password_hashing_"
 _ALGORITHMS: Final = {f"{_PREFIX}{name}": name for name in ("md5", "sha256", "sha512")}
 _MD5_VERSIONS: Final = tuple(f"3.{minor}." for minor in range(6))
 _SALT_BYTES: Final = 4
+_PASSWORD_KEYS: Final = ("password", "password_hash", "hashing_algorithm")
 
 
 def parse_tags(tags: Any) -> list[str]:
@@ -32,7 +34,7 @@ def normalize_user(user: Record, file_version: str) -> Record:
         raise InvalidRecordError("“tags” is missing. Use [] for a user without tags.")
     tags = user.get("tags", ["administrator"] if user.get("administrator") in (True, "true") else [])
     complete = {"name": user["name"], "tags": parse_tags(tags), "limits": user["limits"]}
-    for key in ("password", "password_hash", "hashing_algorithm"):
+    for key in _PASSWORD_KEYS:
         if not isinstance(user.get(key, ""), str):
             raise InvalidRecordError(f"“{key}” must be a string.")
     if "password" in user:
@@ -49,6 +51,17 @@ def normalize_user(user: Record, file_version: str) -> Record:
     elif file_version == "3.6.0":
         complete["hashing_algorithm"] = f"{_PREFIX}sha256"
     return complete
+
+
+def omits_password(user: Mapping[str, Any]) -> bool:
+    """Return whether a record from a file neither sets a password nor explicitly empties it."""
+    return user.get("password") is None and user.get("password_hash") is None
+
+
+def keep_password(user: Record, current: Record) -> Record:
+    """Return a record with a user's current password. RabbitMQ erases the password if an import has none."""
+    rest = {key: value for key, value in user.items() if key not in _PASSWORD_KEYS}
+    return rest | {key: current[key] for key in _PASSWORD_KEYS if key in current}
 
 
 def has_password(user: Record) -> bool:

@@ -6,9 +6,12 @@ can also be set in a policy, without the `x-` prefix.
 
 from __future__ import annotations
 
+import json
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
 from brokers.rabbitmq.versions import parse_version_numbers
 
@@ -179,6 +182,46 @@ ARGUMENTS: Final = (
         classic_since=(4, 0),
     ),
 )
+# The policy keys whose value is text, even if it looks like a number.
+TEXT_KEYS: Final = frozenset(
+    {
+        "dead-letter-exchange",
+        "dead-letter-routing-key",
+        "alternate-exchange",
+        "federation-upstream",
+        "federation-upstream-set",
+    }
+)
+_NUMBER_KEYS: Final = frozenset(
+    {argument.key for argument in ARGUMENTS if not argument.text and not argument.choices} | {"consumer-timeout"}
+)
+_ALL_TEXT_KEYS: Final = TEXT_KEYS | {
+    "queue-type",
+    "queue-mode",
+    "max-age",
+    "overflow",
+    "dead-letter-strategy",
+    "queue-leader-locator",
+}
+
+
+def describe_invalid_type(settings: Mapping[str, Any], prefix: str = "") -> str:
+    """Return an error message for the first known setting whose value has the wrong type, or "" if there is none.
+
+    Pass the prefix `x-` for a queue's arguments, and none for a policy's definition or an exchange's arguments.
+    """
+    for name, value in settings.items():
+        key = name.removeprefix(prefix) if name.startswith(prefix) else ""
+        if key in _NUMBER_KEYS and type(value) is not int:
+            expected = "a whole number"
+        elif key in _ALL_TEXT_KEYS and not isinstance(value, str):
+            expected = "text in quotes"
+        elif key == "single-active-consumer" and not isinstance(value, bool):
+            expected = "true or false"
+        else:
+            continue
+        return f"“{name}” must be {expected}, not {truncate_as_single_line(json.dumps(value, ensure_ascii=False), 60)}."
+    return ""
 
 
 def list_arguments_for_version(version: str) -> list[Argument]:

@@ -53,8 +53,11 @@ def select_changes_to_import_by_default(comparison: Comparison, *, delete_extra:
     """Return the differences to import by default, which are the ones that RabbitMQ's own import would apply.
 
     With `delete_extra`, the result also includes deleting the objects that aren't in the file. In that case,
-    ActionRefusedError is raised if the file has errors, because a typo could otherwise delete an object.
+    ActionRefusedError is raised if the file has errors, because a typo could otherwise delete an object. An argument
+    of the wrong type always raises it.
     """
+    if invalid := next((entry for entry in comparison.left_out if entry.stops_import), None):
+        raise ActionRefusedError(f"Nothing was imported. Fix {invalid.what} first: {invalid.reason}")
     if delete_extra and comparison.unimportable_entries:
         first = comparison.unimportable_entries[0]
         raise ActionRefusedError(

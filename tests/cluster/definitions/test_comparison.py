@@ -97,7 +97,7 @@ def test_equivalent_definitions_compare_equal(section, in_file, on_broker):
         ("exchanges", {**EXCHANGE, "internal": True}, EXCHANGE, ("internal", "false", "true")),
         ("policies", {**POLICY, "definition": {"expires": 9}}, POLICY, ("expires", "5", "9")),
         ("users", {**PLAIN, "password": "other"}, USER, ("password", "set", "changed")),
-        ("users", {"name": "app", "tags": "a,b"}, USER, ("password", "set", "none")),
+        ("users", {"name": "app", "tags": "a,b", "password_hash": ""}, USER, ("password", "set", "none")),
         ("users", {**USER, "limits": {"max-channels": 0}}, USER, ("max-channels", "none", "0")),
         ("vhosts", {"name": "q"}, VHOSTS[1], ("default_queue_type", "quorum", "classic")),
     ],

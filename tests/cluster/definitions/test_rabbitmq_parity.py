@@ -120,12 +120,12 @@ def test_import_continues_after_a_rejected_record(broker, namespace, api):
     shop, vhost = register_test_broker(broker), broker.make_vhost(namespace.prefix)
     broker.api("PUT", f"queues/{vhost}/a", {"durable": True})
     file = with_queues("a", "b", "c", "d", "e")
-    file["queues"][1]["arguments"] = {"x-max-length": "many"}
+    file["queues"][1]["arguments"] = {"x-max-length": -1}
     file["bindings"] = [{"source": "amq.topic", "destination": name} for name in "ab"]
     file["policies"] = [
         {"name": "ha", "pattern": "^x", "definition": {"ha-mode": "all"}},
         {"name": "typo", "pattern": "^x", "definition": {"max-lenght": 1}},
-        {"name": "text", "pattern": ".*", "definition": {"max-length": "many"}},
+        {"name": "negative", "pattern": ".*", "definition": {"max-length": -1}},
         {"name": "glob", "pattern": "*", "definition": {"max-length": 1}},
         {"name": "ttl", "pattern": "^x", "definition": {"message-ttl": 1}},
     ]
@@ -137,7 +137,7 @@ def test_import_continues_after_a_rejected_record(broker, namespace, api):
     # RabbitMQ 3.10 skips the binding and reports success.
     assert [text.partition(":")[0] for text in result["failures"]] == [
         "policy typo",
-        "policy text",
+        "policy negative",
         "policy glob",
         "queue b",
         "binding amq.topic → b",
