@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -123,6 +124,10 @@ def find_removed_routes(before: Topology, after: Topology) -> Iterator[tuple[str
     @cache
     def find_stranded_key(old: DeadLetterSettings, new: DeadLetterSettings, key: Key) -> Key | None:
         reached = _route(before, old, key)
+        if reached and (conditions := _list_header_conditions(after, new, key)):
+            old_conditions = _list_header_conditions(before, old, key)
+            if not old_conditions or not old_conditions <= conditions:
+                return _get_dead_letter_key(new, key)
         if (old.exchange, old.key) == (new.exchange, new.key) and reached <= _route(after, new, key):
             return None
         # A pattern counts as several keys, because each binding can be the route of some messages.
@@ -153,10 +158,24 @@ def _route(topology: Topology, settings: DeadLetterSettings, key: Key) -> frozen
     return topology.router.find_possible_destinations(settings.exchange, sent, StepBudget(sys.maxsize))
 
 
+def _list_header_conditions(topology: Topology, settings: DeadLetterSettings, key: Key) -> set[str]:
+    """Return the headers that a dead letter must match to be routed, or none if its headers don't matter."""
+    router, sent = topology.router, _get_dead_letter_key(settings, key)
+    if settings.exchange is None or router.find_destination_queues(settings.exchange, sent.text):
+        return set()
+    return {
+        json.dumps(hop.place.arguments, sort_keys=True)
+        for hop in router.trace_possible_routes(settings.exchange, sent, StepBudget(sys.maxsize))
+        if router.get_exchange_type(hop.exchange) == "headers"
+    }
+
+
 def _describe_removal(after: Topology, old: DeadLetterSettings, new: DeadLetterSettings, key: Key) -> str:
     if new.exchange is None:
         return f"The queue will no longer dead-letter to {old.exchange or 'the default exchange'}."
     if new.exchange not in after.router:
         return f"Its dead-letter exchange {new.exchange} will not exist."
     exchange = new.exchange or "the default exchange"
+    if _list_header_conditions(after, new, key):
+        return f"Dead letters with some headers will reach no queue from {exchange}."
     return f"Dead letters with routing key “{key.text}” will reach no queue from {exchange}."

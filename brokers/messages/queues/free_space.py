@@ -63,6 +63,11 @@ def get_length_limits(queue: Queue) -> dict[str, int]:
     return {name: most for name in _COUNTED if isinstance(most := _get_effective_setting(queue, name), int)}
 
 
+def counts_properties(queue_type: str | None, version: str) -> bool:
+    """Return whether max-length-bytes counts properties as well as bodies, as quorum queues do since 4.3."""
+    return queue_type == "quorum" and not () < parse_major_minor_version(version) < (4, 3)
+
+
 def _get_effective_setting(queue: Queue, name: str) -> object:
     return get_effective_value(name, queue.declared_arguments, queue.effective_policy or {}, queue.type)
 
@@ -113,10 +118,8 @@ class QueueCapacity:
 
     def _list_sizes(self, messages: Iterable[Delivery]) -> list[int]:
         """Return each message's size in bytes, as RabbitMQ measures it for max-length-bytes."""
-        facts = self.info.facts
-        # Since 4.3, quorum queues count properties as well as bodies.
-        counts_properties = facts.queue_type == "quorum" and not () < parse_major_minor_version(facts.version) < (4, 3)
-        return [len(message.body) + (len(message.properties) if counts_properties else 0) for message in messages]
+        with_properties = counts_properties(self.info.facts.queue_type, self.info.facts.version)
+        return [len(message.body) + (len(message.properties) if with_properties else 0) for message in messages]
 
     def _fetch_current_usage(self, mean_size: float) -> dict[str, int]:
         """Return the queue's current message count and estimated bytes, or an empty dict if unknown."""

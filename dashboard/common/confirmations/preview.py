@@ -30,6 +30,7 @@ class DestructiveAction(StrEnum):
     IMPORT = "import"
     DELETE_DEAD_LETTERS = "delete dead letters"
     REPLAY = "replay"
+    PUBLISH = "publish"
     DELETE_ARCHIVED = "delete archived messages"
     REMOVE_BROKER = "remove broker"
     ACCESS_PLAN = "access plan"

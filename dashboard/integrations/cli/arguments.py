@@ -140,6 +140,12 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
     publish = verbs.add_parser("publish", help="publish messages from stdin: an export, or a dump from another tool")
     _add_object_name_arguments(publish, "exchange")
     publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")
+    publish.add_argument(
+        "--expected-messages",
+        type=build_int_type(),
+        metavar="N",
+        help="allow full queues to drop up to N messages to make room",
+    )
 
 
 def _add_tail_arguments(parser: ArgumentParser) -> None:
@@ -310,7 +316,7 @@ def _add_definitions_arguments(parser: ArgumentParser) -> None:
         "--expected-messages",
         type=build_int_type(),
         metavar="N",
-        help="allow deletions and policy changes that delete up to N messages",
+        help="allow deletions and policy changes that delete up to N messages, or remove their dead-letter route",
     )
 
 

@@ -55,7 +55,7 @@ def run_definitions(transport: DefinitionsTransport, options: Namespace) -> int:
 
 
 def build_confirmation_error(reason: str, preview: Json) -> CliError:
-    """Return the error for an import that would delete more messages than the user confirmed."""
+    """Return the error for an import that would destroy more than the user confirmed."""
     count = preview["messages"]
     hint = "Confirm the import in the web UI." if count is None else f"To confirm, add --expected-messages {count}."
     return CliError("\n".join([reason, *_describe_message_losses(preview), hint]))
@@ -123,7 +123,9 @@ class _RemoteTransport:
             is_confirmed = preview["messages"] is not None and preview["messages"] <= (options.expected_messages or 0)
             if is_confirmed and not _is_required_message_count_missing(options):
                 raise
-            raise build_confirmation_error(str(error), preview) from error
+            # The rest of the API's message explains how to confirm in the API.
+            reason = "".join(str(error).partition("Nothing was changed.")[:2])
+            raise build_confirmation_error(reason, preview) from error
         if (result := response["result"]) and result["state"] == "running":
             response["result"] = _wait_for_import(self.client, f"{self.path}/imports/{result['job']}")
         on_diff(response["diff"])
@@ -175,5 +177,6 @@ def _print_diff(diff: Json) -> None:
 def _describe_message_losses(preview: Json) -> Iterator[str]:
     for loss in preview["losses"]:
         count = "an unknown number of messages" if loss["messages"] is None else format_message_count(loss["messages"])
-        yield f"  {loss['name']!r} in {loss['vhost']!r}: {count}"
+        route = f". {loss['detail']}" if loss["kind"] == "dead-letter route" else ""
+        yield f"  {loss['name']!r} in {loss['vhost']!r}: {count}{route}"
     yield from preview["notes"]

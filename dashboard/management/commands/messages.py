@@ -30,7 +30,7 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.common.confirmations.contract import Consent
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
 from dashboard.integrations.cli.arguments import ALL_MESSAGES, ALLOW_POLICY_HINT
 from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
 from dashboard.integrations.cli.output import Json, print_json, print_to_stderr
@@ -55,7 +55,8 @@ class Command(LocalFlowCommand):
     def run_flow(self, options: Namespace) -> int:
         broker = get_broker_by_name(options.broker)
         if options.verb == "publish":
-            return _publish_messages_from_stdin(PublishTarget(broker, options.vhost, options.exchange, options.key))
+            target = PublishTarget(broker, options.vhost, options.exchange, options.key)
+            return _publish_messages_from_stdin(target, Consent(expected_messages=options.expected_messages))
         if options.verb == "tail":
             return _tail_messages(broker, options)
         if options.verb == "copies":
@@ -164,11 +165,14 @@ def _run_copies_verb(broker: Broker, options: Namespace) -> None:
         print_json({"deleted": archive.delete_archived_messages(actor, broker, selection, consent).count}, indent=None)
 
 
-def _publish_messages_from_stdin(target: PublishTarget) -> int:
+def _publish_messages_from_stdin(target: PublishTarget, consent: Consent) -> int:
     if sys.stdin.isatty():
         print_to_stderr("Enter one JSON message per line. Press Ctrl-D to finish.")
     try:
-        outcome = publish_file(get_command_line_actor(), target, sys.stdin.buffer)
+        outcome = publish_file(get_command_line_actor(), target, sys.stdin.buffer, consent)
+    except ConfirmationRequiredError as error:
+        how = f"To publish anyway, add --expected-messages {error.preview.lost_message_count}."
+        raise CommandError(error.describe(how)) from error
     except (FileError, ActionRefusedError) as error:
         raise CommandError(f"{error} Nothing was published.") from error
     if not outcome.total:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import dataclass, fields, replace
 
 from brokers.messages.content.reading import load_content_reader
@@ -18,6 +19,8 @@ from brokers.rabbitmq.libraries import UnreplayableError, read_message, restore_
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, AuditedAction, act
 from dashboard.common import failures
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.replay_authorization import ReplayAccess
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.saved_header_edits import load_header_edits
@@ -115,9 +118,12 @@ def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done:
 
 
 def publish_edited_copy(
-    access: ReplayAccess, original: OriginalMessage, edited: RawMessage, request: ReplayRequest
+    access: ReplayAccess, original: OriginalMessage, edited: RawMessage, request: ReplayRequest, consent: Consent
 ) -> None:
-    """Publish the edited message and keep the original. Raises RefusedError and ActionRefusedError."""
+    """Publish the edited message and keep the original.
+
+    Raises RefusedError, ActionRefusedError, and ConfirmationRequiredError if the target queue is full.
+    """
     access.require_scope(request)
     actor, broker = access.actor, access.broker
     to = f"exchange {request.to_exchange}" if request.to_exchange else request.to_queue
@@ -145,7 +151,12 @@ def publish_edited_copy(
         message = _restore_for_consumer(edited, request.job_spec)
         delivery = replace(original.delivery, properties=edited.properties, body=edited.body)
         exchange, key = _route_copy(broker, delivery, request, done)
-        [outcome] = publish_messages(broker, original.vhost, exchange.decode(), [replace(message, routing_key=key)])
+        copies = [replace(message, routing_key=key)]
+        preview = preview_publish(broker, original.vhost, exchange.decode(), copies)
+        # The copy's headers can have the time of the replay, so the confirmation is for the edited message.
+        preview = replace(preview, request=[intent, hashlib.sha256(edited.properties + edited.body).hexdigest()])
+        done.add_details(**require_confirmation(actor, preview, consent).to_audit_log_details())
+        [outcome] = publish_messages(broker, original.vhost, exchange.decode(), copies)
         if outcome.fate is not PublishStatus.ROUTED:
             shows_reason = outcome.fate is PublishStatus.REFUSED and (
                 actor.rights.can_see_whole_broker(broker.pk) or not outcome.by_broker

@@ -35,7 +35,9 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
+from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.queues.active_replay import check_no_active_replay
+from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 
 
@@ -159,11 +161,15 @@ def publish_messages(
     vhost: str,
     exchange: str,
     messages: Iterable[RawMessage] | Callable[[], Iterable[RawMessage]],
+    consent: Consent,
     *,
     key: str | None = None,
     on_outcome: Callable[[PublishOutcome], None] | None = None,
 ) -> Counter[PublishStatus]:
     """Publish messages, and return how many ended with each status. Requires the replay permission.
+
+    The messages are iterated twice. If full queues would drop messages to make room for them, nothing is published
+    without `consent`, and ConfirmationRequiredError is raised.
 
     If loading the messages is slow, pass a function, so that the audit log shows the action while they load.
 
@@ -177,6 +183,8 @@ def publish_messages(
     try:
         with audit_publish(actor, broker, vhost, exchange, key) as done:
             loaded = messages() if callable(messages) else messages
+            allowance = require_confirmation(actor, preview_publish(broker, vhost, exchange, loaded, key), consent)
+            done.add_details(**allowance.to_audit_log_details())
             try:
                 for outcome in publishing.publish_messages(broker, vhost, exchange, loaded, key=key):
                     counts[outcome.fate] += 1
@@ -188,7 +196,7 @@ def publish_messages(
                 raise
             done.detail = f"{format_publish_counts(counts) or 'Nothing'}."
     except ActionRefusedError as error:
-        if sees_all_vhosts:
+        if sees_all_vhosts or not counts:
             raise
         # The error shown to these users omits the broker's text, so add the counts again.
         raise ActionRefusedError(f"{error}{_describe_partial_publish_results(counts)}") from error.__cause__

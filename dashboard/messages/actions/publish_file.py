@@ -20,6 +20,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.messages import publish_messages
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
@@ -33,6 +34,14 @@ class PublishTarget:
     vhost: str
     exchange: str
     key: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class _SpooledMessages:
+    spool: Spool
+
+    def __iter__(self) -> Iterator[RawMessage]:
+        return (message.raw for message in self.spool)
 
 
 def check_file(
@@ -58,30 +67,31 @@ def check_file(
         raise FileError(f"The file can't be read: {error.strerror}.") from error
 
 
-def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes]) -> FileOutcome:
+def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes], consent: Consent) -> FileOutcome:
     """Check every message in a file, and then publish them in order.
 
-    Raises the errors of `check_file`, and only before anything is published. Later errors are part of the outcome.
+    Raises ConfirmationRequiredError and the errors of `check_file`, and only before anything is published. Later errors
+    are part of the outcome.
     """
     with ExitStack() as stack:
         result = FileOutcome(total=0)
         locations: Iterator[str] = iter(())
 
-        def load() -> Iterator[RawMessage]:
+        def load() -> Iterable[RawMessage]:
             nonlocal locations
             spool, locations = _spool_messages(check_file(actor, target, file), stack)
             result.total = spool.count
-            return (message.raw for message in spool)
+            return _SpooledMessages(spool)
 
         def record(outcome: PublishOutcome) -> None:
             result.record(next(locations, "").rstrip(), outcome.fate, outcome.reason)
 
         try:
             publish_messages(
-                actor, target.broker, target.vhost, target.exchange, load, key=target.key, on_outcome=record
+                actor, target.broker, target.vhost, target.exchange, load, consent, key=target.key, on_outcome=record
             )
         except ActionRefusedError as error:
-            if not result.total:
+            if not result.total or isinstance(error, ConfirmationRequiredError):
                 raise
             result.error = str(error)
             if first_unsent := next(locations, "").rstrip():

@@ -27,7 +27,9 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Permission
+from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.messages.actions.messages import audit_publish, format_publish_counts
+from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
 
 KIND: Final = "messages.publish"
@@ -35,13 +37,19 @@ _BATCH: Final = 250
 _BATCH_BYTES: Final = 4 << 20
 
 
-def start_publish_job(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes: int) -> Job:
-    """Check and store every message in a file, and queue the job. Raises the errors of `check_file`."""
+def start_publish_job(
+    actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes: int, allowance: Allowance
+) -> Job:
+    """Check and store every message in a file, and queue the job. Raises the errors of `check_file`.
+
+    The job publishes nothing if full queues would drop more messages than `allowance` covers.
+    """
     params: dict[str, Any] = {
         "vhost": target.vhost,
         "exchange": target.exchange,
         "key": target.key,
         "whole": actor.rights.can_see_whole_broker(target.broker.pk),
+        "allowance": allowance.as_json(),
         "total": 0,
         "parts": 0,
     }
@@ -53,6 +61,7 @@ def start_publish_job(actor: Actor, target: PublishTarget, file: IO[bytes], max_
             yield msgspec.msgpack.encode(batch)
 
     with audit_publish(actor, target.broker, target.vhost, target.exchange, target.key) as done:
+        done.add_details(**allowance.to_audit_log_details())
         try:
             with store_upload(encode_batches()) as token, transaction.atomic():
                 params["parts_token"] = token
@@ -119,9 +128,7 @@ class _FilePublisher:
     def __init__(self, running: RunningJob) -> None:
         self._running = running
         self._outcome = load_outcome(running.job)
-        parts = iter_upload_parts(running.params["parts_token"], running.params["parts"])
-        entries = chain.from_iterable(msgspec.msgpack.decode(part, type=list[FileMessage]) for part in parts)
-        self._entries = islice(entries, self._outcome.counts.total(), None)
+        self._entries = self._load_unsent_entries()
         # The locations of the loaded messages that have no outcome yet.
         self._pending: deque[str] = deque()
         self._stop: StopJob | None = None
@@ -142,6 +149,11 @@ class _FilePublisher:
         if self._stop is not None:
             raise self._stop
 
+    def _load_unsent_entries(self) -> Iterator[FileMessage]:
+        parts = iter_upload_parts(self._running.params["parts_token"], self._running.params["parts"])
+        entries = chain.from_iterable(msgspec.msgpack.decode(part, type=list[FileMessage]) for part in parts)
+        return islice(entries, self._outcome.counts.total(), None)
+
     def _skip_interrupted_messages(self) -> None:
         count = self._running.progress.get("in_flight", 0)
         if locations := [entry.location for entry in islice(self._entries, count)]:
@@ -154,10 +166,15 @@ class _FilePublisher:
     def _publish(self, broker: Broker) -> None:
         params = self._running.params
         try:
+            unsent = (entry.message for entry in self._load_unsent_entries())
+            losses = preview_publish(broker, params["vhost"], params["exchange"], unsent).losses
+            Allowance.from_json(params.get("allowance", {})).check_losses_within_limits(losses)
             for result in publish_messages(broker, params["vhost"], params["exchange"], self._iter_messages()):
                 # The broker's text can reveal its URL and users.
                 reason = result.reason if params["whole"] or not result.by_broker else ""
                 self._outcome.record(self._pending.popleft(), result.fate, reason)
+        except MoreThanConfirmedError as error:
+            self._outcome.error = f"{error} The queue is full. Preview the file again."
         except BrokerError as error:
             hidden = "The broker rejected the request or is unreachable."
             self._outcome.error = f"{error.detail} {error.remedy}".strip() if params["whole"] else hidden

@@ -162,8 +162,8 @@ class Taken(Schema):
     warning: str = Field(description="Names the fields that are lost if AMQP 1.0 clients use the queue.")
 
 
-class Publish(StrictSchema):
-    """Messages to publish."""
+class Publish(Confirmable):
+    """Messages to publish. If a full queue would drop messages to make room, the call needs a confirmation."""
 
     messages: list[dict[str, Any]] = Field(
         min_length=1,
@@ -194,6 +194,7 @@ class Published(Schema):
         description="The connection closed before the broker confirmed these messages. They may have been delivered."
     )
     messages: list[MessageFate]
+    preview: PreviewOut | None = Field(None, description="Only for a dry run: what full queues would drop.")
 
 
 class Deleted(Schema):

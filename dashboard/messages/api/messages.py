@@ -31,11 +31,13 @@ from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.api import PreviewOut
+from dashboard.common.failures import convert_broker_errors
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.raw_path import decode_path_segment
 from dashboard.core.api.schemas import Page, build_json_response, build_page
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.publish_confirmation import preview_publish
 from dashboard.messages.actions.put_back import put_back_and_wait
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.api import message_schemas as shapes
@@ -314,19 +316,19 @@ def _parse_archive_selection(
 def _publish_messages_from_request(
     request: HttpRequest, broker: Broker, vhost: str, exchange: str, body: shapes.Publish, key: str | None
 ) -> shapes.Published:
+    actor, messages = get_api_actor(request), _parse_messages(body.messages)
+    if body.dry_run:
+        require_permission(actor.rights, Permission.REPLAY, broker, vhost)
+        with convert_broker_errors(actor.rights, broker):
+            preview = PreviewOut.from_preview(actor, preview_publish(broker, vhost, exchange, messages, key))
+        return shapes.Published(**{fate.value: 0 for fate in PublishStatus}, messages=[], preview=preview)
     outcomes: list[Told] = []
     with _convert_not_found_to_404():
         counts = acting.publish_messages(
-            get_api_actor(request),
-            broker,
-            vhost,
-            exchange,
-            _parse_messages(body.messages),
-            key=key,
-            on_outcome=outcomes.append,
+            actor, broker, vhost, exchange, messages, body.to_consent(), key=key, on_outcome=outcomes.append
         )
     fates = [shapes.MessageFate(fate=outcome.fate.value, reason=outcome.reason) for outcome in outcomes]
-    return shapes.Published(**{fate.value: counts[fate] for fate in PublishStatus}, messages=fates)
+    return shapes.Published(**{fate.value: counts[fate] for fate in PublishStatus}, messages=fates, preview=None)
 
 
 def _parse_messages(messages: list[dict[str, Any]]) -> list[RawMessage]:

@@ -31,7 +31,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
-from dashboard.common.confirmations.contract import NO_CONSENT
+from dashboard.common.confirmations.contract import NO_CONSENT, ConfirmationRequiredError
+from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
 from dashboard.core.ids import parse_id
@@ -87,7 +88,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         return render(
             request, "messages/replays/unavailable.html", {"title": _TITLE, "problem": problem, "back_url": back_url}
         )
-    problem = ""
+    problem, prompt = "", None
     json_error = find_json_error_caused_by_edit(original.raw.body, form.message.body) if form.is_valid() else ""
     if json_error and "send_invalid_json" not in request.POST:
         form.add_error("body", json_error)
@@ -100,7 +101,9 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
             if form.cleaned_data["remove_original"]:
                 _require_promised_undo(request, replay)
                 return redirect("pages:replay", start_audited_replay(access, replay, NO_CONSENT).pk)
-            publish_edited_copy(access, original, form.message, replay)
+            publish_edited_copy(access, original, form.message, replay, parse_posted_confirmation(request))
+        except ConfirmationRequiredError as error:
+            prompt = create_confirmation_prompt(request, error)
         except (ActionRefusedError, JobError) as error:
             problem = str(error)
         else:
@@ -115,13 +118,14 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         "json_form": InvalidJsonForm(request.POST) if json_error else None,
         "undo": build_undo_notice(rights, check_undo()),
         "problem": problem,
+        "prompt": prompt,
         "amqp10_warning": "" if original.is_archived else describe_amqp10_loss(broker.pk, vhost, original.queue),
         "back_url": back_url,
         "queues": list_target_queue_names(broker.pk, vhost, original.queue),
         "saved_edits": load_header_edits(broker, vhost, original.queue).items(),
         "can_remove": original.is_archived or queue is None or queue.detail.type != "stream",
     }
-    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem or prompt else HTTPStatus.OK
     return render(request, "messages/replays/edit.html", context, status=status)
 
 

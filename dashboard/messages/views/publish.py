@@ -23,6 +23,12 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import (
+    ConfirmationPrompt,
+    create_confirmation_prompt,
+    parse_posted_confirmation,
+)
 from dashboard.core.forms.json_check import parse_headers_json
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions import messages as acting
@@ -67,7 +73,10 @@ def _handle_post(request: HttpRequest, broker: Broker, vhost: str) -> HttpRespon
     form = PublishForm(request.POST)
     if not form.is_valid() and get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost):
         return _render_publish_form(request, broker, vhost, form)
-    done = _publish_message(request, broker, vhost, form)
+    try:
+        done = _publish_message(request, broker, vhost, form)
+    except ConfirmationRequiredError as error:
+        return _render_publish_form(request, broker, vhost, form, prompt=create_confirmation_prompt(request, error))
     if done.tone == "ok" and (behind := get_dialog_parent_url(request)):
         messages.success(request, done.title)
         return redirect(behind)
@@ -75,14 +84,15 @@ def _handle_post(request: HttpRequest, broker: Broker, vhost: str) -> HttpRespon
 
 
 def _publish_message(request: HttpRequest, broker: Broker, vhost: str, form: PublishForm) -> PublishResult:
-    """Publish the form's message and return the outcome. Raises RefusedError."""
+    """Publish the form's message and return the outcome. Raises RefusedError and ConfirmationRequiredError."""
     (exchange, key), message = form.route, form.message
     to = (exchange or "the default exchange") if form.to_exchange else key
     outcomes: list[PublishOutcome] = []
+    actor, consent = get_request_actor(request), parse_posted_confirmation(request)
     try:
-        acting.publish_messages(
-            get_request_actor(request), broker, vhost, exchange, [message], key=key, on_outcome=outcomes.append
-        )
+        acting.publish_messages(actor, broker, vhost, exchange, [message], consent, key=key, on_outcome=outcomes.append)
+    except ConfirmationRequiredError:
+        raise
     except ActionRefusedError as error:
         title = "Not confirmed. The message may have arrived." if outcomes else "Nothing was published."
         return PublishResult("critical", title, str(error), to, clock.now())
@@ -96,12 +106,16 @@ def _render_publish_form(
     form: PublishForm,
     *,
     done: PublishResult | None = None,
+    prompt: ConfirmationPrompt | None = None,
     unread: bool = False,
 ) -> HttpResponse:
     """Render the publish form. Set `unread` if the request body was too large for Django to parse."""
     rights = get_request_rights(request)
     may = rights.has_permission(Permission.REPLAY, broker.pk, vhost)
     queue = form.target_queue
+    receivers = ""
+    if queue and not prompt:
+        receivers = describe_receiving_consumers(rights, broker.pk, vhost, queue, clock.now_ms())
     page_url = f"{reverse('pages:publish', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
     context = {
         "broker": broker,
@@ -112,12 +126,13 @@ def _render_publish_form(
         "missing": "" if may else describe_missing_permission(rights, Permission.REPLAY, broker, vhost),
         "form": form,
         "queues": list_target_queue_names(broker.pk, vhost) if may else [],
-        "receivers": describe_receiving_consumers(rights, broker.pk, vhost, queue, clock.now_ms()) if queue else "",
+        "receivers": receivers,
         "reached": _find_destination_queues(broker, vhost, form) if may else None,
         "done": done,
+        "prompt": prompt,
         "unread": unread,
     }
-    wrong = form.errors or (done and done.tone == "critical")
+    wrong = form.errors or prompt or (done and done.tone == "critical")
     status = HTTPStatus.UNPROCESSABLE_ENTITY if wrong else HTTPStatus.OK
     return render(request, "messages/publish.html", context, status=status)
 

@@ -23,16 +23,17 @@ from brokers.core.units.plurals import format_message_count
 from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publishing.publisher import PublishStatus
-from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import (
     ConfirmationRequiredError,
     Consent,
-    issue_confirmation_token,
     require_confirmation,
 )
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
+from dashboard.common.confirmations.views import create_confirmation_prompt
+from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions import publish_job
 from dashboard.messages.actions.publish_file import PublishTarget, check_file
 from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
@@ -61,7 +62,7 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         exchange, key = form.route
         target = PublishTarget(broker, vhost, exchange, key or None)
         try:
-            result = _preview_or_publish(actor, target, form.cleaned_data["file"], request.POST.get("token", ""))
+            result = _preview_or_publish(request, target, form.cleaned_data["file"])
         except (FileError, ActionRefusedError) as error:
             form.add_error("file" if isinstance(error, FileError) else None, f"{error} Nothing was published.")
         else:
@@ -75,25 +76,29 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "messages/publish_file.html", context, status=status)
 
 
-def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token: str) -> Job | dict[str, Any]:
-    """Start the job if `token` confirms this file and target. Otherwise, return the context for a preview."""
+def _preview_or_publish(request: HttpRequest, target: PublishTarget, upload: Any) -> Job | dict[str, Any]:
+    """Start the job if the posted token confirms this file and target. Otherwise, return the context for a preview."""
+    actor = get_request_actor(request)
+    consent = Consent(request.POST.get("token", ""), include_new="include_new" in request.POST)
     check_file_size(upload.size, MAX_FILE_BYTES)
     digest = hashlib.file_digest(upload.file, "sha256").hexdigest()
     upload.seek(0)
-    # This is a replay from a file. The single-use token keeps a repeated request from publishing duplicates.
+    # The single-use token keeps a repeated request from publishing duplicates. The job checks what it allows.
     parameters = ["file", digest, target.vhost, target.exchange, target.key]
-    confirmation = Preview(DestructiveAction.REPLAY, (target.broker,), parameters, "Publish a file", always=True)
+    confirmation = Preview(DestructiveAction.PUBLISH, (target.broker,), parameters, "Publish a file", always=True)
     try:
-        require_confirmation(actor, confirmation, Consent(token))
+        allowance = require_confirmation(actor, confirmation, consent)
     except ConfirmationRequiredError as error:
         notice = error.reason
     else:
-        return publish_job.start_publish_job(actor, target, upload, MAX_FILE_BYTES)
+        return publish_job.start_publish_job(actor, target, upload, MAX_FILE_BYTES, allowance)
     entries = check_file(actor, target, upload, MAX_FILE_BYTES)
-    preview = build_file_preview(target.broker, target.vhost, target.exchange, entries)
+    with convert_broker_errors(actor.rights, target.broker):
+        preview = build_file_preview(target.broker, target.vhost, target.exchange, entries)
     if not preview.count:
         raise FileError("The file contains no messages.")
-    return {"preview": preview, "notice": notice, "token": issue_confirmation_token(actor, confirmation)}
+    prompt = create_confirmation_prompt(request, replace(confirmation, losses=preview.losses))
+    return {"preview": preview, "notice": notice, "token": prompt.token, "prompt": prompt if preview.losses else None}
 
 
 @require_http_methods(["GET", "POST"])

@@ -216,8 +216,8 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
     notes += tuple(describe_collected_messages(counter.broker, [step]))
-    notes += tuple(describe_missing_dead_letter_exchanges(counter.calls, [step]))
     counted = replace(_build_bare_preview(counter.broker, step, change, find_losses(counter, [step])), notes=notes)
+    counted = replace(counted, warning=" ".join(describe_missing_dead_letter_exchanges(counter.calls, [step])))
     drops_messages = any(not loss.is_route for loss in counted.losses)
     if operation.kind in {"policy", "operator_policy"}:
         counted = replace(counted, notes=(*notes, *describe_policy_caveats(change, drops_messages=drops_messages)))
@@ -226,7 +226,7 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
         if operation.is_delete or operation.lasting or plan.steps
         else ""
     )
-    if counted.lost_message_count != 0 and plan.steps and not operation.loses_messages:
+    if drops_messages and counted.lost_message_count != 0 and plan.steps and not operation.loses_messages:
         undo = f"Undo restores the {operation.kind.replace('_', ' ')} settings, but not the messages."
     # A connection's name is two addresses and an arrow, which nobody can type.
     name = "close" if operation.kind == "connection" else describe_changed_object(step.values)

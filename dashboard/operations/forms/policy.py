@@ -15,7 +15,7 @@ from django import forms
 from brokers.core.units.counts import parse_count
 from brokers.core.units.numbers import format_number
 from brokers.rabbitmq.management.structs import Policy
-from brokers.rabbitmq.operations.arguments import ARGUMENTS
+from brokers.rabbitmq.operations.arguments import ARGUMENTS, TEXT_KEYS
 from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Name, OpenChoice, WholeNumber
@@ -31,6 +31,8 @@ Pairs = list[tuple[str, str]]
 
 def _parse_value(key: str, text: str) -> Any:
     """Parse the text in its key's unit, or else as JSON or plain text. Raises ValueError."""
+    if key in TEXT_KEYS and not text.startswith('"'):
+        return text
     if key in SETTING_UNITS and not text.startswith('"'):
         return parse_setting(key, text)
     if re.fullmatch(r"-?[0-9]+(,[0-9]+)+|-?[0-9]+\.[0-9]{3}", text):

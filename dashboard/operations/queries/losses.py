@@ -6,7 +6,7 @@ All functions can raise BrokerError.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -17,11 +17,10 @@ from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
-from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
+from dashboard.operations.queries.queue_counter import READ_SINGLY, QueueCount, QueueCounter
 from dashboard.operations.queries.route_losses import find_lost_dead_letter_routes
+from dashboard.operations.queries.shovel_losses import count_messages_lost_by_starting_shovel
 
-# For more queues than this, one list of the vhost is faster than a request for each.
-_READ_SINGLY: Final = 20
 # Deleting a user is a revocation, which always applies. It takes the user's temporary queues with it.
 DELETES_ON_REQUEST: Final = frozenset({"queue.purge", "queue.delete", "user.delete"})
 
@@ -29,7 +28,7 @@ DELETES_ON_REQUEST: Final = frozenset({"queue.purge", "queue.delete", "user.dele
 def find_losses(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
     """Return the messages that the operations would destroy, and the dead-letter routes that they would remove."""
     deleted = count_messages_lost_by_steps(counter, steps)
-    return (*deleted, *_find_lost_routes(counter, steps, deleted))
+    return _add_indirect_losses(counter, steps, deleted)
 
 
 def find_side_effect_losses(counter: QueueCounter, steps: Sequence[Step]) -> tuple[Loss, ...]:
@@ -38,15 +37,28 @@ def find_side_effect_losses(counter: QueueCounter, steps: Sequence[Step]) -> tup
         counter, [step for step in steps if step.operation not in DELETES_ON_REQUEST]
     )
     deleted = [loss for loss in counted if loss.is_side_effect]
-    return (*deleted, *_find_lost_routes(counter, steps, deleted))
+    return _add_indirect_losses(counter, steps, deleted)
 
 
-def _find_lost_routes(counter: QueueCounter, steps: Sequence[Step], deleted: Sequence[Loss]) -> Iterator[Loss]:
-    counts = {(loss.vhost, loss.name): loss.messages or 0 for loss in deleted if loss.kind == "queue"}
-    for vhost, own_steps in _group_by_vhost(steps).items():
-        for loss in find_lost_dead_letter_routes(counter, vhost, own_steps):
-            # A message counts once.
-            yield replace(loss, messages=max(0, (loss.messages or 0) - counts.get((vhost, loss.name), 0)))
+def _add_indirect_losses(counter: QueueCounter, steps: Sequence[Step], deleted: Sequence[Loss]) -> tuple[Loss, ...]:
+    """Add the losses that depend on how messages are routed after all steps."""
+    overflows = (loss for step in steps for loss in count_messages_lost_by_starting_shovel(counter, step))
+    losses = _keep_largest((*deleted, *overflows))
+    counts = {(loss.vhost, loss.name): loss.messages or 0 for loss in losses if loss.kind == "queue"}
+    # A message that is deleted at once doesn't count again for its route.
+    routes = (
+        replace(loss, messages=max(0, (loss.messages or 0) - counts.get((vhost, loss.name), 0)))
+        for vhost, own_steps in _group_by_vhost(steps).items()
+        for loss in find_lost_dead_letter_routes(counter, vhost, own_steps)
+    )
+    return (*losses, *routes)
+
+
+def _keep_largest(losses: Iterable[Loss]) -> tuple[Loss, ...]:
+    largest: dict[str, Loss] = {}
+    for loss in losses:
+        largest[loss.key] = max(largest.get(loss.key, loss), loss, key=_loss_sort_key)
+    return tuple(largest.values())
 
 
 def _group_by_vhost(steps: Sequence[Step]) -> dict[str, list[Step]]:
@@ -82,11 +94,11 @@ def count_messages_lost_by_steps(counter: QueueCounter, steps: Sequence[Step]) -
 
     Unlike `find_losses`, this suits a single step of a series, because only the whole series shows which routes remain.
     """
-    largest: dict[str, Loss] = {}
-    for vhost, own_steps in _group_by_vhost(steps).items():
-        for loss in _count_messages_lost_in_vhost(counter, vhost, own_steps):
-            largest[loss.key] = max(largest.get(loss.key, loss), loss, key=_loss_sort_key)
-    return tuple(largest.values())
+    return _keep_largest(
+        loss
+        for vhost, own_steps in _group_by_vhost(steps).items()
+        for loss in _count_messages_lost_in_vhost(counter, vhost, own_steps)
+    )
 
 
 def _count_messages_lost_in_vhost(counter: QueueCounter, vhost: str, steps: Sequence[Step]) -> Iterator[Loss]:
@@ -111,7 +123,7 @@ def _count_messages_lost_in_vhost(counter: QueueCounter, vhost: str, steps: Sequ
 
 
 def _fetch_queues(counter: QueueCounter, vhost: str, names: Sequence[str]) -> Iterator[Record]:
-    listed = counter.get_queues(vhost) if len(names) > _READ_SINGLY else {}
+    listed = counter.get_queues(vhost) if len(names) > READ_SINGLY else {}
     for name in names:
         if (queue := listed.get(name) or counter.fetch_queue(vhost, name)) is not None:
             yield queue

@@ -21,12 +21,10 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT
 from brokers.rabbitmq.policies.limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, find_limits_lowered_by_edits
 from dashboard.common.confirmations.preview import Loss
-from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
+from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter, estimate_ready_bytes
 
 # Policies are runtime parameters, so `parameter.set` can change them too.
 _COMPONENTS: Final = frozenset({"policy", "operator_policy"})
-# A size that is estimated from older statistics counts as within a limit only with this margin.
-_MARGIN: Final = 2
 
 
 def build_policy_edit(calls: OperationCalls, step: Step) -> PolicyEdit | None:
@@ -134,14 +132,13 @@ def _describe_exceeded_size_limit(counter: QueueCounter, queue: Record, ready: i
 
 
 def _compare_size_with_limit(listed: Record, ready: int, limit: float) -> str:
-    size, counted = listed.get("message_bytes_ready"), listed.get("messages_ready")
+    size = estimate_ready_bytes(listed, ready)
     prefix = f"{ready:,} ready. The new max-length-bytes is {limit:,.0f}"
-    if not size or not counted:
-        return "" if size == 0 and counted == ready else f"{prefix}, and RabbitMQ has not reported their size yet."
-    estimate = size * ready / counted
-    if estimate * (1 if counted == ready else _MARGIN) <= limit:
+    if size is None:
+        return f"{prefix}, and RabbitMQ has not reported their size yet."
+    if size <= limit:
         return ""
-    return f"{prefix}, and they have about {estimate:,.0f} bytes. How many are dropped depends on their sizes."
+    return f"{prefix}, and they have up to {size:,} bytes. How many are dropped depends on their sizes."
 
 
 def _parse_policy(calls: OperationCalls, document: Any) -> Policy:

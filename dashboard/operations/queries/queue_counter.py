@@ -6,6 +6,7 @@ possible. Messages in a stream and unacked messages in a quorum queue can only b
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -30,6 +31,10 @@ _TOTALS: Final = {"disable_stats": "true", "enable_queue_totals": "true"}
 _COLUMNS: Final = "name,consumers,messages,messages_ready,messages_unacknowledged,message_bytes_ready"
 # A list is cached for this multiple of the time it took to fetch, so that large bulk actions take linear time.
 _REUSE_FACTOR: Final = 10
+# For more objects than this, one list of the vhost is faster than a request for each.
+READ_SINGLY: Final = 20
+# A size that is estimated from older statistics is multiplied by this.
+_MARGIN: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +206,7 @@ class QueueCounter:
     def count_ready_messages(self, queue: Record) -> int | None:
         """Count a queue's ready messages without waiting, or return None if they are unknown.
 
-        `queue` must come from `fetch_queue` or `get_queues`.
+        If `queue` comes from `fetch_queue` or `get_queues`, its totals are the fallback.
         """
         is_listed_live = queue.get("type") == "classic" and "messages_ready" in queue
         ready = None if is_listed_live else self._fetch_counts_by_passive_declare(queue)[0]
@@ -282,6 +287,11 @@ class QueueCounter:
             found = None
         return self.calls.fetch_json(*segments, **query) if found is None else found
 
+    def fetch_version(self) -> str:
+        """Return the broker's RabbitMQ version, even if the management user may not use the management API."""
+        overview = self.call_api_as_monitoring_user("overview", disable_stats="true", columns="rabbitmq_version") or {}
+        return str(overview.get("rabbitmq_version", ""))
+
     def fetch_objects(self, kind: type[S], *segments: str) -> list[S]:
         """Fetch a list without statistics, which makes it current. The list of a missing vhost is empty."""
         rows = self.call_api_as_monitoring_user(*segments, disable_stats="true") or ()
@@ -295,6 +305,16 @@ class QueueCounter:
             ended = clock.monotonic()
             self._lists[what, vhost] = ended + _REUSE_FACTOR * (ended - began), value
         return value
+
+
+def estimate_ready_bytes(statistics: Record, ready: int) -> int | None:
+    """Return a cautious estimate of the size of a queue's `ready` messages, or None if none were measured yet."""
+    size, counted = statistics.get("message_bytes_ready"), statistics.get("messages_ready")
+    if not ready or (size == 0 and counted == ready):
+        return 0
+    if not size or not counted:
+        return None
+    return int(size) if counted == ready else math.ceil(_MARGIN * size * ready / counted)
 
 
 def _index_by_name(rows: Any) -> dict[str, Record]:

@@ -34,7 +34,7 @@ def find_lost_dead_letter_routes(counter: QueueCounter, vhost: str, steps: Seque
         return
     queues = {queue.name: queue for queue in counter.fetch_objects(Queue, "queues", vhost)}
     exchanges = {exchange.name: exchange for exchange in counter.fetch_objects(Exchange, "exchanges", vhost)}
-    current = Topology(queues, exchanges, (), policies, version=counter.calls.fetch_version())
+    current = Topology(queues, exchanges, (), policies, version=counter.fetch_version())
     before = apply_policy_edits(current, ())
     # The bindings take the longest to list, so skip them if no route can change.
     if not _has_routes_at_risk(before, apply_policy_edits(before, edits), unbinds=unbinds):

@@ -39,11 +39,11 @@ from dashboard.timeline.views.timeline import build_activity_context
 _TARGETS_SHOWN = 200
 
 
-def _load_policies(rights: Rights, broker: Broker, vhost: str) -> Policies:
+def _load_policies(rights: Rights, broker: Broker, vhost: str, *, live_targets: bool = False) -> Policies:
     if vhost:
         require_vhost_access(rights, broker, vhost)
     [facts] = list_broker_states(rights, clock.now_ms(), [broker.pk])
-    return fetch_policies(rights, broker, facts, vhost)
+    return fetch_policies(rights, broker, facts, vhost, live_targets=live_targets)
 
 
 def _get_policy_kind(params: QueryDict) -> str:
@@ -132,7 +132,7 @@ def edit_policy(request: HttpRequest, broker_id: int) -> HttpResponse:
     params = request.POST or request.GET
     vhost, operator = params.get("vhost", ""), params.get("kind") == "operator"
     operation = OPERATIONS[f"{_get_policy_kind(params)}.set"]
-    policies = _load_policies(actor.rights, broker, vhost)
+    policies = _load_policies(actor.rights, broker, vhost, live_targets=True)
     vhosts = [] if request.GET.get("vhost") else list_allowed_vhosts(actor.rights, broker.pk, operation)
     policy: Policy | None
     if request.method == "POST" or "pattern" in params:

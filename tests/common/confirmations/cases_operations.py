@@ -59,6 +59,22 @@ def policy_page(scene: Scene, key: str, value: str):
     return confirm_page(page, "Save policy cap")
 
 
+def fill_to_a_limit(scene: Scene):
+    scene.rabbit.api("PUT", f"policies/{scene.vhost}/cap", {**LIMIT, "definition": {"max-length": 50}})
+
+
+def publish_by_token(scene: Scene):
+    url, body = f"/brokers/{scene.broker.pk}/queues/{scene.vhost}/{QUEUE}/publish", {"messages": [{"body": "new"}] * 40}
+    shown = scene.api.call("POST", url, {**body, "dry_run": True}).json()["preview"]
+    return shown["messages"], lambda: scene.api.call("POST", url, {**body, "confirmation": shown["confirmation"]})
+
+
+def count_original_messages(scene: Scene) -> int:
+    with scene.rabbit.connect(scene.vhost) as connection:
+        channel = connection.channel()
+        return sum(channel.basic_get(QUEUE)[2] != b"new" for _ in range(scene.count()))
+
+
 def policy_form(scene: Scene):
     entered = {"name": "cap", "pattern": f"^{QUEUE}$", "definition": json.dumps({"max-length": 2})}
     return confirm_page(open_form(scene, "policy.set").press("Set policy", **entered), "Save policy cap")
@@ -264,6 +280,7 @@ CASES = [
     shovel_case("shovel.delete"),
     shovel_case("shovel.restart"),
     shovel_case("shovel.declare", target_queue="other"),
+    Case("publish", DestructiveAction.PUBLISH, publish_by_token, fill_to_a_limit, count=count_original_messages),
     Case("bulk delete", BULK, partial(bulk, operation="queue.delete", button="Delete 1 queue"), prepare=poll),
     Case("bulk purge in a job", BULK, bulk_job, prepare=poll),
     policy_case("undo a raised limit", UNDO, undo_page, prepare=raise_a_limit),

@@ -186,3 +186,17 @@ def test_edited_message_keeps_its_routing_key(watched_broker, vhost, shop, admin
     assert dialog.submit(headers=dialog.fields["headers"].replace("5", "4")).status == 302
     assert run_and_receive(shop) == [("order.created", 0, "acme-0"), ("order.created", 4, "acme-0")]
     assert shop.count("audit") == 0
+
+
+@pytest.mark.slow
+def test_edited_copy_needs_a_confirmation_if_its_queue_is_full(watched_broker, vhost, shop, admin):
+    shop.dead_letter([b"a"])
+    shop.channel.queue_declare("full", durable=True, arguments={"x-max-length": 1})
+    shop.channel.basic_publish("", "full", b"old")
+    scan = scan_queue(watched_broker, vhost)
+    dialog = Dialog(admin, url(scan, "edit", digest=read_messages(scan, [1])[0].digest))
+    asked = dialog.submit(body="copy", queue="full", remove_original=None)
+    assert "Up to 1 message will be deleted" in asked.text
+    assert shop.bodies("full") == [b"old"]
+    assert asked.submit().status == 302
+    assert shop.bodies("full") == [b"copy"]

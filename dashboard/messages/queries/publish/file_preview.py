@@ -11,18 +11,18 @@ from brokers.core.text.formats import format_size
 from brokers.messages.files.formats import FileFormat
 from brokers.messages.files.read import FileMessage
 from brokers.rabbitmq.amqp.properties import decode_properties
-from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.topology.reading import fetch_topology
+from dashboard.common.confirmations.preview import Loss
+from dashboard.operations.queries.publish_losses import Arrivals
+from dashboard.operations.queries.queue_counter import QueueCounter
 
 _MAX_LISTED_QUEUES: Final = 10
 
 
 @dataclass(slots=True)
 class FilePreview:
-    """Message counts for a file. `queues` and `unroutable` are valid only if `has_routes` is true."""
+    """Message counts for a file. `losses` has what full queues would drop to make room for its messages."""
 
-    has_routes: bool
     count: int = 0
     body_bytes: int = 0
     expiring: int = 0
@@ -30,6 +30,7 @@ class FilePreview:
     queues: Counter[str] = field(default_factory=Counter)
     unroutable: int = 0
     first_unroutable: str = ""
+    losses: tuple[Loss, ...] = ()
 
     @property
     def body_size(self) -> str:
@@ -53,23 +54,20 @@ class FilePreview:
 
 
 def build_file_preview(broker: Broker, vhost: str, exchange: str, entries: Iterable[FileMessage]) -> FilePreview:
-    try:
-        router = fetch_topology(broker, vhost).router
-    except BrokerError:
-        router = None
-    preview = FilePreview(has_routes=router is not None)
-    for entry in entries:
-        properties = decode_properties(entry.message.properties)
-        preview.count += 1
-        preview.body_bytes += len(entry.message.body)
-        preview.expiring += properties.expiration is not None
-        preview.formats.add(entry.format)
-        if router is None:
-            continue
-        key = entry.message.routing_key.decode(errors="replace")
-        queues = router.find_destination_queues(exchange, key, properties.headers or ())
-        preview.queues.update(sorted(queues))
-        if not queues:
-            preview.unroutable += 1
-            preview.first_unroutable = preview.first_unroutable or f"{entry.location}, routing key {key!r}"
+    """Raises BrokerError."""
+    preview = FilePreview()
+    with QueueCounter(broker, patient=True) as counter:
+        arrivals = Arrivals(counter, vhost, exchange)
+        for entry in entries:
+            preview.count += 1
+            preview.body_bytes += len(entry.message.body)
+            preview.expiring += decode_properties(entry.message.properties).expiration is not None
+            preview.formats.add(entry.format)
+            queues = arrivals.add(entry.message)
+            preview.queues.update(sorted(queues))
+            if not queues:
+                key = entry.message.routing_key.decode(errors="replace")
+                preview.unroutable += 1
+                preview.first_unroutable = preview.first_unroutable or f"{entry.location}, routing key {key!r}"
+        preview.losses = arrivals.find_losses()
     return preview

@@ -12,7 +12,7 @@ import msgspec
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
-from brokers.rabbitmq.management.structs import Policy
+from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.policies.change import PolicyTarget
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.rabbitmq.policies.vhost import is_temporary_policy
@@ -22,6 +22,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.operations.queries.queue_counter import QueueCounter
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,8 @@ class Policies:
     regular: tuple[Policy, ...] = ()
     operator: tuple[Policy, ...] = ()
     problem: str = ""
+    # The selected vhost's queues and exchanges, if they were fetched from the broker.
+    live_targets: tuple[PolicyTarget, ...] | None = None
 
     @property
     def version(self) -> str:
@@ -54,11 +57,14 @@ class Policies:
 
     @cached_property
     def targets_by_vhost(self) -> dict[str, list[PolicyTarget]]:
-        """The queues and exchanges that policies can match, grouped by vhost, as of the last poll.
+        """The queues and exchanges that policies can match, grouped by vhost: live, or as of the last poll.
 
         Only the selected vhost and vhosts that have a policy are included.
         """
         targets: dict[str, list[PolicyTarget]] = defaultdict(list)
+        if self.live_targets is not None:
+            targets[self.vhost] = list(self.live_targets)
+            return targets
         if self.facts.snapshot is None:
             return targets
         vhosts = {self.vhost, *(policy.vhost for policy in (*self.regular, *self.operator))}
@@ -104,12 +110,18 @@ class Policies:
         )
 
 
-def fetch_policies(rights: Rights, broker: Broker, facts: VisibleBrokerState, vhost: str) -> Policies:
-    """Query the broker for the policies of a vhost, or of all vhosts if `vhost` is empty."""
+def fetch_policies(
+    rights: Rights, broker: Broker, facts: VisibleBrokerState, vhost: str, *, live_targets: bool = False
+) -> Policies:
+    """Query the broker for the policies of a vhost, or of all vhosts if `vhost` is empty.
+
+    With `live_targets`, also query the vhost's queues and exchanges, so that a preview includes the newest ones.
+    """
     try:
         pools = get_http_clients(broker)
         api = Management(pools.endpoint, client=pools.management)
         responses = api.list_policies(vhost or None), api.list_operator_policies(vhost or None)
+        targets = _fetch_targets(broker, vhost) if live_targets and vhost else None
     except DecryptionError as error:
         return Policies(facts, vhost, problem=str(error))
     except BrokerError as error:
@@ -117,4 +129,14 @@ def fetch_policies(rights: Rights, broker: Broker, facts: VisibleBrokerState, vh
         return Policies(facts, vhost, problem=problem)
     sees = rights.build_vhost_predicate_for_role(broker.pk)
     regular, operator = (tuple(policy for policy in policies if sees(policy.vhost)) for policies in responses)
-    return Policies(facts, vhost, regular, operator)
+    return Policies(facts, vhost, regular, operator, live_targets=targets)
+
+
+def _fetch_targets(broker: Broker, vhost: str) -> tuple[PolicyTarget, ...]:
+    with QueueCounter(broker) as counter:
+        queues = counter.fetch_objects(Queue, "queues", vhost)
+        exchanges = counter.fetch_objects(Exchange, "exchanges", vhost)
+    return (
+        *(PolicyTarget(queue.name, "queue", queue.type) for queue in queues),
+        *(PolicyTarget(exchange.name, "exchange") for exchange in exchanges if exchange.name),
+    )
