@@ -162,6 +162,8 @@ class ApiToken(models.Model):
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, related_name="api_tokens")
     # Whether an AI assistant may use the token to replay and purge messages, if the owner has those permissions.
     assistants_act = models.BooleanField(default=False, db_default=False)
+    # Whether gateway requests may destroy messages as a side effect. RabbitMQ's tools can't confirm a single request.
+    allow_message_loss = models.BooleanField(default=False, db_default=False)
 
     @property
     def has_expired(self) -> bool:
@@ -172,7 +174,9 @@ class ApiToken(models.Model):
         """A description of the token's restrictions, such as `read-only on shop`. Empty if it has none."""
         most = {Role.VIEWER.value: "read-only", Role.OPERATOR.value: "up to operator"}.get(self.role, "")
         scope = f"{most or 'all permissions'} on {self.broker.name}" if self.broker else most
-        return ", ".join(filter(None, (scope, "AI assistant actions allowed" if self.assistants_act else "")))
+        assistants = "AI assistant actions allowed" if self.assistants_act else ""
+        loss = "gateway message loss allowed" if self.allow_message_loss else ""
+        return ", ".join(filter(None, (scope, assistants, loss)))
 
 
 class Invitation(models.Model):

@@ -29,6 +29,7 @@ def create_token(
     broker: Broker | None = None,
     *,
     assistants_act: bool = False,
+    allow_message_loss: bool = False,
 ) -> tuple[str, ApiToken]:
     """Create an API token, and return its secret and its database row.
 
@@ -46,6 +47,7 @@ def create_token(
         role=role.value,
         broker=broker,
         assistants_act=assistants_act,
+        allow_message_loss=allow_message_loss,
     )
     return text, row
 
@@ -56,7 +58,13 @@ def can_token_run_ai_assistant_actions(user: User) -> bool:
 
 
 def build_token_audit_details(
-    name: str, expires: datetime | None, role: Role, broker: Broker | None, *, assistants_act: bool = False
+    name: str,
+    expires: datetime | None,
+    role: Role,
+    broker: Broker | None,
+    *,
+    assistants_act: bool = False,
+    allow_message_loss: bool = False,
 ) -> dict[str, str | bool | None]:
     """Return the details of a new API token to record in the audit log."""
     return {
@@ -65,6 +73,7 @@ def build_token_audit_details(
         "role_limit": None if role == Role.ADMINISTRATOR else role.value,
         "broker": broker.name if broker else None,
         "assistants_act": assistants_act,
+        "allow_message_loss": allow_message_loss,
     }
 
 

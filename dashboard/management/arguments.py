@@ -159,6 +159,11 @@ def _add_token_arguments(parser: ArgumentParser) -> None:
         help="the token's highest role (viewer is read-only); a token never has more permissions than its owner",
     )
     create.add_argument("--broker", help="limit the token to this broker")
+    create.add_argument(
+        "--allow-message-loss",
+        action="store_true",
+        help="let gateway requests destroy messages as a side effect, such as by publishing to a full queue",
+    )
     listing = verbs.add_parser("list", help="list tokens by prefix")
     listing.add_argument("--user", help="list only this user's tokens")
     revoke = verbs.add_parser("revoke", help="revoke a token")

@@ -139,9 +139,11 @@ def create_service_token(
     broker: Broker | None,
     *,
     assistants_act: bool,
+    allow_message_loss: bool,
 ) -> tuple[str, ApiToken]:
     """Create an API token for a service account, and return the plaintext token and its record."""
-    intent = tokens.build_token_audit_details(name, expires, role, broker, assistants_act=assistants_act)
+    options = {"assistants_act": assistants_act, "allow_message_loss": allow_message_loss}
+    intent = tokens.build_token_audit_details(name, expires, role, broker, **options)
     with act(actor, "user.api_token.create", needs=Role.ADMINISTRATOR, subject=account.username, intent=intent) as done:
         if account.kind != User.Kind.SERVICE:
             raise ActionRefusedError("You can create tokens only for service accounts. Other members create their own.")
@@ -149,7 +151,7 @@ def create_service_token(
             raise ActionRefusedError("Activate this service account before you create a token.")
         if account.api_tokens.count() >= tokens.MAX_PER_MEMBER:
             raise ActionRefusedError(f"A member can have up to {tokens.MAX_PER_MEMBER} tokens. Revoke one first.")
-        text, row = tokens.create_token(account, name, expires, role, broker, assistants_act=assistants_act)
+        text, row = tokens.create_token(account, name, expires, role, broker, **options)
         done.detail = f"The token starts with {row.prefix}."
     return text, row
 

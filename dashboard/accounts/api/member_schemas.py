@@ -129,6 +129,9 @@ class NewServiceToken(StrictSchema):
     role: RoleName = Field("administrator", description="The token's maximum role. It never exceeds the account's.")
     broker_id: SentBrokerId | None = Field(None, description="Limits the token to one broker.")
     assistants_act: bool = Field(default=False, strict=True, description="Lets AI assistants replay and purge.")
+    allow_message_loss: bool = Field(
+        default=False, strict=True, description="Lets gateway requests destroy messages as a side effect."
+    )
 
 
 class CreatedServiceToken(Token):

@@ -156,6 +156,7 @@ def add_member_token(request: HttpRequest, member_id: int, body: shapes.NewServi
         Role(body.role),
         shapes.find_broker(body.broker_id),
         assistants_act=body.assistants_act,
+        allow_message_loss=body.allow_message_loss,
     )
     return Status(HTTPStatus.CREATED, serialize_token(request, row).model_dump() | {"token": text})
 

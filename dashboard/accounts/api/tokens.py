@@ -32,6 +32,7 @@ class Token(Schema):
     role: str
     broker_id: int | None
     assistants_act: bool = Field(description="Whether AI assistants can replay and purge messages with this token.")
+    allow_message_loss: bool = Field(description="Whether gateway requests can destroy messages as a side effect.")
     current: bool = Field(description="Whether this request used this token.")
 
 
@@ -62,6 +63,7 @@ def serialize_token(request: HttpRequest, row: ApiToken) -> Token:
         role=row.role,
         broker_id=row.broker_id,
         assistants_act=row.assistants_act,
+        allow_message_loss=row.allow_message_loss,
         current=row == getattr(request.user, "token", None),
     )
 

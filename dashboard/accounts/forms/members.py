@@ -127,6 +127,14 @@ class TokenForm(forms.Form):
         ),
         required=False,
     )
+    allow_message_loss = forms.BooleanField(
+        label="Allow message loss through the gateway",
+        help_text=(
+            "Tools such as rabbitmqadmin can publish to full queues, set policies that delete messages, and remove "
+            "dead-letter routes. Otherwise, Warren refuses these requests."
+        ),
+        required=False,
+    )
 
     def __init__(self, user: User, rights: Rights, data: Any = None) -> None:
         self.user = user

@@ -71,6 +71,7 @@ def create_token(request: HttpRequest, pk: int) -> HttpResponse:
                 data["role"],
                 data["broker"],
                 assistants_act=data["assistants_act"],
+                allow_message_loss=data["allow_message_loss"],
             )
         except ActionRefusedError as error:
             form.add_error(None, str(error))

@@ -150,12 +150,12 @@ def token_list(request: HttpRequest) -> HttpResponse:
     if request.method == "POST" and form.is_valid():
         name, expires = form.cleaned_data["name"], form.get_expiry()
         role, broker = form.cleaned_data["role"], form.cleaned_data["broker"]
-        acts = form.cleaned_data["assistants_act"]
-        intent = tokens.build_token_audit_details(name, expires, role, broker, assistants_act=acts)
+        options = {option: form.cleaned_data[option] for option in ("assistants_act", "allow_message_loss")}
+        intent = tokens.build_token_audit_details(name, expires, role, broker, **options)
         with act(
             get_request_actor(request), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
-            token_text, row = tokens.create_token(user, name, expires, role, broker, assistants_act=acts)
+            token_text, row = tokens.create_token(user, name, expires, role, broker, **options)
             done.detail = f"The token starts with {row.prefix}."
         form = TokenForm(user, rights)
     grants = user.grants.select_related("broker").order_by("broker__name", "vhost_pattern")

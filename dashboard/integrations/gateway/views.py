@@ -64,7 +64,7 @@ def gateway_view(request: HttpRequest, call: str) -> HttpResponse:
     try:
         broker, segments = _parse_gateway_path(request, user)
         with limit_concurrency(broker.pk):
-            return _dispatch_request(request, broker, segments)
+            return _dispatch_request(request, user, broker, segments)
     except BrokerResponseError as error:
         return convert_to_django_response(error.answer)
     except BusyError as error:
@@ -111,7 +111,7 @@ def _parse_gateway_path(request: HttpRequest, user: User) -> tuple[Broker, list[
     return broker, segments
 
 
-def _dispatch_request(request: HttpRequest, broker: Broker, segments: list[str]) -> HttpResponse:
+def _dispatch_request(request: HttpRequest, user: User, broker: Broker, segments: list[str]) -> HttpResponse:
     rights = get_request_rights(request)
     reads = ManagementApiReader(broker, packed="gzip" in request.headers.get("Accept-Encoding", ""))
     if segments[0] in {"connections", "channels"}:
@@ -134,9 +134,9 @@ def _dispatch_request(request: HttpRequest, broker: Broker, segments: list[str])
     if len(body) > LARGEST_BODY:
         reason = f"The request body exceeds the limit of {LARGEST_BODY >> 20} MiB. Import one vhost at a time."
         return build_error_response(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "bad_request", reason)
-    return WriteHandler(request, get_request_actor(request, ActionSource.API, rights), broker).write(
-        route, names, segments, body
-    )
+    actor = get_request_actor(request, ActionSource.API, rights)
+    allows_message_loss = user.token is not None and user.token.allow_message_loss
+    return WriteHandler(request, actor, broker, allows_message_loss).write(route, names, segments, body)
 
 
 def _fetch_node_names(reads: ManagementApiReader) -> list[str]:

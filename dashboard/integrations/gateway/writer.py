@@ -22,13 +22,15 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.urls import build_api_url
-from brokers.rabbitmq.operations.calls import OutcomeUnknownError, may_have_reached_broker
+from brokers.rabbitmq.operations.calls import OperationCalls, OutcomeUnknownError, may_have_reached_broker
 from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.integrations.gateway import actions as acting
 from dashboard.integrations.gateway.broker_reads import SHARED, check_credentials_after_401
 from dashboard.integrations.gateway.direct_connections import replace_node_name_with_alias
+from dashboard.integrations.gateway.imports import keep_omitted_passwords, refuse_invalid_arguments
+from dashboard.integrations.gateway.losses import WriteRequest, refuse_side_effect_losses
 from dashboard.integrations.gateway.messages import serialize_peeked_messages
 from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_locked_out
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
@@ -50,18 +52,19 @@ _HOW_TO_UPLOAD = "Upload the definitions in the form field `file`: curl -F file=
 
 @dataclass(frozen=True, slots=True)
 class WriteHandler:
-    """Forwards write requests to one broker on behalf of a user."""
+    """Forwards write requests to one broker on behalf of a user. `allows_message_loss` is the token's consent."""
 
     request: HttpRequest
     actor: Actor
     broker: Broker
+    allows_message_loss: bool
 
     def write(self, route: Route, names: Mapping[str, str], segments: list[str], body: bytes) -> HttpResponse:
         """Forward a write request to the broker, and record it in the audit log.
 
         Can raise Http404, RefusedError, ActionRefusedError or BrokerError.
         """
-        vhost = names.get("vhost", "")
+        vhost, path_names = names.get("vhost", ""), names
         if route.needs is RouteRequirement.CLOSE and "name" in names:
             vhost = self._fetch_connection_vhost(names["name"])
             if not self.actor.rights.can_see_whole_broker(self.broker.pk):
@@ -79,12 +82,14 @@ class WriteHandler:
         if route.action == "messages.publish" and _has_masked_message_header(fields):
             raise ActionRefusedError(MASKED_EXPORT)
         created: list[str] = []
+        place = {"vhost": vhost} if vhost else {}
 
         def forward_request() -> BrokerResponse:
-            self._refuse_if_harmful(route, names, fields)
+            sent = self._prepare_import(fields, vhost) if route.action == "definitions.import" else fields
+            self._refuse_if_harmful(WriteRequest(route.action, segments, {**path_names, **place}, sent))
             imported = _list_imported_vhosts(fields) if route.action == "definitions.import" and not vhost else set()
             missing = imported - self._fetch_vhost_names() if imported else set()
-            answer = self._send_to_broker(segments, body)
+            answer = self._send_to_broker(segments, body if sent is fields else msgspec.json.encode(sent))
             if route.action == "vhost.set" and answer.status == HTTPStatus.CREATED:
                 created.append(vhost)
             elif answer.status < HTTPStatus.MULTIPLE_CHOICES:
@@ -101,10 +106,20 @@ class WriteHandler:
             SHARED.invalidate()
         return convert_to_django_response(answer)
 
-    def _refuse_if_harmful(self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]) -> None:
-        refuse_if_warren_would_be_locked_out(self.broker, route.action, names, fields)
-        if route.action == "messages.get":
-            acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], _parse_count(fields))
+    def _prepare_import(self, document: dict[str, Any], vhost: str) -> dict[str, Any]:
+        refuse_invalid_arguments(document, vhost)
+        # RabbitMQ ignores users when it imports into one vhost.
+        if vhost:
+            return document
+        return keep_omitted_passwords(OperationCalls(get_http_clients_or_raise(self.broker).acting), document)
+
+    def _refuse_if_harmful(self, request: WriteRequest) -> None:
+        names = request.names
+        refuse_if_warren_would_be_locked_out(self.broker, request.action, names, request.body)
+        if request.action == "messages.get":
+            acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], _parse_count(request.body))
+        if not self.allows_message_loss:
+            refuse_side_effect_losses(self.actor, self.broker, request)
 
     def _handle_get_messages_request(self, vhost: str, queue: str, fields: Mapping[str, Any]) -> HttpResponse | None:
         """Handle the management API's "get messages" request.

@@ -29,14 +29,21 @@ class Command(WarrenCommand):
         if options["verb"] == "create":
             broker = get_broker_by_name(options["broker"]) if options["broker"] else None
             self._create_token(
-                get_user_by_name(options["user"]), options["name"], options["days"], Role(options["role"]), broker
+                get_user_by_name(options["user"]),
+                options["name"],
+                options["days"],
+                Role(options["role"]),
+                broker,
+                allow_message_loss=options["allow_message_loss"],
             )
         elif options["verb"] == "list":
             self._list_tokens(get_user_by_name(options["user"]) if options["user"] else None)
         else:
             self._revoke_token(options["token"])
 
-    def _create_token(self, user: User, name: str, days: int, role: Role, broker: Broker | None) -> None:
+    def _create_token(
+        self, user: User, name: str, days: int, role: Role, broker: Broker | None, *, allow_message_loss: bool
+    ) -> None:
         if days < 0:
             raise CommandError(f"--days is {days}; it must be 0 or more.")
         if not user.is_active:
@@ -45,11 +52,11 @@ class Command(WarrenCommand):
             expires = clock.now() + timedelta(days=days) if days else None
         except OverflowError as error:
             raise CommandError(f"--days is {days}; the token would expire after the year 9999.") from error
-        intent = tokens.build_token_audit_details(name, expires, role, broker)
+        intent = tokens.build_token_audit_details(name, expires, role, broker, allow_message_loss=allow_message_loss)
         with act(
             get_command_line_actor(), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
-            text, row = tokens.create_token(user, name, expires, role, broker)
+            text, row = tokens.create_token(user, name, expires, role, broker, allow_message_loss=allow_message_loss)
             done.detail = f"The token begins with {row.prefix}."
         self.stderr.write(describe_current_installation())
         self.stdout.write(text)

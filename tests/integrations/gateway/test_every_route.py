@@ -104,7 +104,8 @@ def test_every_route_enforces_roles_without_leaking_data(played, role, granted):
         Grant.objects.create(
             user=user, role=role, broker=row, vhost_pattern=granted, **{one.grant_field: True for one in Permission}
         )
-    token, _ = tokens.create_token(user, "tool")
+    # The fake broker has no topology for the loss check to read, and consent must not widen a role.
+    token, _ = tokens.create_token(user, "tool", allow_message_loss=True)
     sign_in = "Basic " + b64encode(f"ada:{token}".encode()).decode()
     wrong = []
     for vhost in ("mine", "theirs") if granted else ("theirs",):
