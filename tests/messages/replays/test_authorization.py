@@ -4,6 +4,7 @@ import inspect
 from argparse import Namespace
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -170,6 +171,7 @@ def test_decision_covers_no_other_source_target_or_deletion(untouched_broker):
         {"to_broker": make_broker()},
         {"away": "nowhere"},
     ):
-        for action in (replays.start_audited_replay, replays.simulate_replay, replays.refresh_dry_run):
+        start = partial(replays.start_audited_replay, consent=NO_CONSENT)
+        for action in (start, replays.simulate_replay, replays.refresh_dry_run):
             with pytest.raises(guards.RefusedError):
                 action(access, replace(request, **change))
