@@ -17,6 +17,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts import audit, guards
 from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
 from dashboard.accounts.rights import Rights
+from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.integrations.mcp.caller import ToolCallError
 from dashboard.integrations.mcp.write_tools import replay_messages
 from dashboard.management.commands.replay import Command
