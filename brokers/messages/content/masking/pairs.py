@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final
 
-from brokers.messages.content.masking.names import split_words
+from brokers.core.text.field_names import split_words
 from brokers.messages.content.masking.rules import Rules
 
 _NAME_WORDS: Final = frozenset(

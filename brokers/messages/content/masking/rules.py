@@ -9,8 +9,8 @@ from typing import Any, Final, TypeAlias
 
 import re2
 
+from brokers.core.text.field_names import NameHint, NamePatterns, normalize_field_name
 from brokers.messages.content.masking.detectors import DETECTORS
-from brokers.messages.content.masking.names import NameHint, NamePatterns, normalize_field_name
 from brokers.messages.content.models import MaskingRule
 
 MASK: Final = "••••••"
