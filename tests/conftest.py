@@ -8,14 +8,16 @@ import re
 import tempfile
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from importlib import import_module
 from pathlib import Path
 
 import hypothesis
 import pika
 import pytest
 import pytest_timeout
+from django.apps import apps
 from django.contrib.contenttypes.management import create_contenttypes
-from django.db import connection
+from django.db import connection, connections
 from django.db.models.signals import post_migrate
 from hypothesis.internal.conjecture import providers
 
@@ -189,9 +191,20 @@ def django_db_keepdb() -> bool:
 
 @pytest.fixture(scope="session")
 def django_db_setup(django_db_setup: None) -> None:
-    """Stop Django from recreating its permission rows after every flush. Warren doesn't use them."""
+    """Stop Django from recreating its permission rows after every flush, because Warren doesn't use them.
+
+    A flush also deletes the default masking rules, which every installation has.
+    """
     post_migrate.disconnect(dispatch_uid="django.contrib.auth.management.create_permissions")
     post_migrate.disconnect(create_contenttypes)
+    post_migrate.connect(_restore_default_masking_rules, sender=apps.get_app_config("content"))
+
+
+def _restore_default_masking_rules(using: str, plan: object = None, **_: object) -> None:
+    # Only `migrate` has a plan, and its migrations add the rules themselves.
+    if plan is None:
+        migration = import_module("brokers.messages.content.migrations.0007_default_masking_rules")
+        migration.add_rules(apps, connections[using].schema_editor())
 
 
 @pytest.fixture(autouse=True)

@@ -25,6 +25,7 @@ from django.http import HttpRequest
 
 from brokers.core import clock
 from brokers.core.nul_characters import VISIBLE_NUL, replace_nul_characters
+from brokers.core.text.secret_names import is_secret_name
 from brokers.findings.models import DetectorRecord
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
@@ -45,7 +46,6 @@ _LEAVES_BROKER_UNCHANGED = r"^(alert|problem|rule|team|note|annotation|message|l
 _MAX_DETAIL = 2000
 _INTENT_TEXT_MOST = 1000
 HIDDEN = "hidden"
-_SECRET_KEY = re.compile(r"passw|secret|token|credential|authorization|sealed|private|key_pem", re.IGNORECASE)
 _USERINFO = re.compile(r"(\b[a-z][a-z0-9+.-]*://)[^\s/]*@", re.IGNORECASE)
 _BEARER = re.compile(r"\b(wrn_[\w-]{16,}|(?:Bearer|Basic)\s+[\w.+/=~-]{16,})", re.IGNORECASE)
 
@@ -258,7 +258,7 @@ def redact_secrets(value: Any) -> Any:
     """
     if isinstance(value, Mapping):
         return {
-            _sanitize_text(str(key), 100): HIDDEN if _SECRET_KEY.search(str(key)) and item else redact_secrets(item)
+            _sanitize_text(str(key), 100): HIDDEN if is_secret_name(str(key)) and item else redact_secrets(item)
             for key, item in value.items()
         }
     if isinstance(value, (list, tuple, set, frozenset)):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from importlib import import_module
 
+from django.apps import apps
 from django.core.management.sql import emit_post_migrate_signal
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
@@ -25,19 +26,20 @@ def create_if_empty(connection: BaseDatabaseWrapper) -> bool:
         if connection.introspection.table_names():
             return False
         create_schema(connection)
+        import_module("brokers.messages.content.migrations.0007_default_masking_rules").add_rules(apps, editor)
         # Django adds its content types and permissions.
         emit_post_migrate_signal(verbosity=0, interactive=False, db=connection.alias)
     return True
 
 
 def create_schema(connection: BaseDatabaseWrapper) -> None:
-    """Create everything that the migrations would, and record them as applied.
+    """Create everything that the migrations would, apart from rows, and record them as applied.
 
     If a migration creates something that no model describes, such as a trigger, add it here.
     """
     executor = MigrationExecutor(connection)
     plan = executor.migration_plan(executor.loader.graph.leaf_nodes(), clean_start=True)
-    apps = executor.loader.project_state().apps
-    create_tables(apps.get_models(), connection, [(migration.app_label, migration.name) for migration, _ in plan])
+    state = executor.loader.project_state().apps
+    create_tables(state.get_models(), connection, [(migration.app_label, migration.name) for migration, _ in plan])
     with connection.schema_editor() as editor:
-        import_module("brokers.jobs.migrations.0006_claim_count").create_trigger(apps, editor)
+        import_module("brokers.jobs.migrations.0006_claim_count").create_trigger(state, editor)

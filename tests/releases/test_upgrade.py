@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from brokers.messages.content.masking.presets import DEFAULT_RULES
 from dashboard.install.backup.contents import verify_backup
 from tests.brokers.metrics.series.histories import METRICS
 from tests.releases.catalog import ENGINES, RELEASES, read_data
@@ -184,6 +185,14 @@ def test_upgraded_database_moves_to_postgresql(upgraded, expected, install) -> N
     assert_same_data(moved.call("sample.database:read_sample"), expected, audited="backup.move")
 
 
+def remove_default_masking_rules(table: dict[str, list[Any]]) -> None:
+    """Check that the upgrade added the default rules after the release's own, and leave only the latter."""
+    added = len(DEFAULT_RULES)
+    assert tuple(zip(table["kind"][-added:], table["pattern"][-added:], strict=True)) == DEFAULT_RULES
+    for values in table.values():
+        del values[-added:]
+
+
 def assert_same_data(
     actual: dict[str, Any], expected: dict[str, Any], *, audited: str = "", changed: frozenset[str] = frozenset()
 ) -> None:
@@ -191,6 +200,8 @@ def assert_same_data(
     if audited:
         entry = {name: values.pop() for name, values in actual["tables"]["accounts_auditentry"].items()}
         assert entry["action"] == audited
+    if "content.0007_default_masking_rules" not in expected["migrations"]:
+        remove_default_masking_rules(actual["tables"]["content_maskingrule"])
     ignored = changed.union(*(paths for name, paths in MIGRATED.items() if name not in expected["migrations"]))
     differences = list(find_differences(expected, actual, ignored | {"/migrations"}))
     assert not differences, "\n".join(differences[:30])

@@ -23,6 +23,8 @@ _DESCRIBING_SUFFIX: Final = re.compile(
     r"|service|handler|consumer|worker|job|task|event|command|controller"
 )
 _NOT_ALPHANUMERIC: Final = bytes(byte for byte in range(128) if not chr(byte).isalnum())
+_KEY_PART: Final = re.compile(r"[^.\[\]]+")
+MAX_NAME: Final = 256
 _TOKEN_COUNT: Final = re.compile(r"(?:input|output|prompt|completion|cached|reasoning)tokens$")
 
 
@@ -34,6 +36,11 @@ def normalize_field_name(name: str) -> str:
 def split_words(name: str) -> list[str]:
     """Return the lowercase words of a name in any case style."""
     return [word.lower() for word in _WORD.findall(name.lower() if name.isupper() else name)]
+
+
+def split_flattened_key(key: str) -> list[str]:
+    """Return the parts of a key such as `customer.email` or `customer[email]`, or [] for an ordinary key."""
+    return _KEY_PART.findall(key, 0, MAX_NAME) if "." in key or "[" in key else []
 
 
 class NamePatterns:
@@ -48,6 +55,10 @@ class NamePatterns:
         self._phrases = [(glob.strip("*"), glob) for glob in globs if glob.strip("*").isalnum()]
         self._hint = re.compile("|".join(phrase for phrase, _ in self._phrases) or "(?!)")
         self._last_phrase = re.compile(f"(?:{self._hint.pattern})(?:e?s)?$")
+
+    def matches(self, name: str) -> bool:
+        forms = (name, *split_flattened_key(name))
+        return any(self.matches_whole(form) or self.matches_words(form) for form in forms)
 
     def matches_whole(self, name: str) -> bool:
         name = normalize_field_name(name)

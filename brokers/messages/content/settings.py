@@ -15,12 +15,13 @@ from typing import Final
 from brokers.messages.content.decoding.avro import AvroSchema
 from brokers.messages.content.decoding.protobuf import ProtobufSchema
 from brokers.messages.content.decoding.selection import Decoder, Decoders, Schema
+from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.masking.rules import Rules
 from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
 from brokers.rabbitmq.libraries.mapping import FieldPaths
 
 # Increase this when decoding or masking gives a different result, so that stored scans are analyzed again.
-_CODE_VERSION: Final = 4
+_CODE_VERSION: Final = 5
 NO_RULES: Final = Rules(())
 NO_DECODERS: Final = Decoders((), {})
 _NAME_KINDS: Final = frozenset({MaskingRule.Kind.FIELD, MaskingRule.Kind.PATH})
@@ -31,7 +32,8 @@ class ContentSettings:
     """The current settings for decoding and masking messages.
 
     - `version`: a hash that changes with the rules, the schemas and the code that applies them.
-    - `last_name_rule`: the ID of the newest rule that masks by field name or path, or 0 if there is none.
+    - `last_name_rule`: the ID of the newest rule that masks by field name or path, or 0 if there is none. The
+      default rules don't count.
     - `trace_url_template`: empty if not set. It isn't part of `version`, because stored scans don't depend on it.
     """
 
@@ -54,7 +56,8 @@ def load_settings() -> ContentSettings:
     """Return the current settings."""
     rules = list(MaskingRule.objects.values_list("pk", "kind", "pattern"))
     masking = tuple((kind, pattern) for _, kind, pattern in rules)
-    last_name_rule = max((pk for pk, kind, _ in rules if kind in _NAME_KINDS), default=0)
+    name_rules = [pk for pk, kind, pattern in rules if kind in _NAME_KINDS and (kind, pattern) not in DEFAULT_RULES]
+    last_name_rule = max(name_rules, default=0)
     decoding = tuple(DecodingRule.objects.values_list("match", "pattern", "format", "schema__digest", "type_name"))
     # If several schemas define a type, the newest upload wins.
     digests = tuple(BodySchema.objects.order_by("updated_at", "pk").values_list("digest", flat=True))

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from brokers.core.text.secret_names import is_secret_name
 from brokers.rabbitmq.definitions.sections import (
     BINDINGS,
     EXCHANGES,
@@ -25,7 +26,6 @@ from brokers.rabbitmq.secrets import MASK, hide_secrets
 
 QUEUE_TYPE: Final = "x-queue-type"
 _TYPE_MODULES: Final = {f"rabbit_{name}_queue": name for name in ("classic", "quorum", "stream")}
-_SECRET_KEY: Final = re.compile(r"passw|secret|token|credential|private", re.IGNORECASE)
 _MAX_VALUE_LENGTH: Final = 500
 
 
@@ -161,5 +161,5 @@ def _can_display_without_quotes(value: str) -> bool:
 
 def _mask_secret_values(value: Any) -> Any:
     if isinstance(value, Mapping):
-        return {key: MASK if _SECRET_KEY.search(key) else _mask_secret_values(item) for key, item in value.items()}
+        return {key: MASK if is_secret_name(key) else _mask_secret_values(item) for key, item in value.items()}
     return [_mask_secret_values(item) for item in value] if isinstance(value, list) else value

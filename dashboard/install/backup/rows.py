@@ -17,6 +17,7 @@ from django.db.models import BinaryField, Field, Model
 
 from brokers.core.nul_characters import replace_nul_characters
 from brokers.messages.archive.place_field import select_stored_value
+from brokers.messages.content.models import MaskingRule
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import get_backup_app_labels
 
@@ -53,11 +54,14 @@ def create_tables(
 
 
 def has_rows(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether any of Warren's tables has rows, regardless of the schema version."""
+    """Return whether any of Warren's tables has rows, regardless of the schema version.
+
+    Masking rules don't count, because a new database already has some.
+    """
     starts = tuple(f"{label}_" for label in get_backup_app_labels())
     with connection.cursor() as cursor:
         names = [name for name in connection.introspection.table_names(cursor) if name.startswith(starts)]
-        for name in names:
+        for name in set(names) - {MaskingRule._meta.db_table}:
             cursor.execute(f"SELECT 1 FROM {connection.ops.quote_name(name)} LIMIT 1")  # noqa: S608 - quoted
             if cursor.fetchone():
                 return True

@@ -15,7 +15,8 @@ from django.db.models import ProtectedError
 
 from brokers.core.units.plurals import format_count_with_noun, pluralize
 from brokers.messages.content.decoding.values import SchemaError
-from brokers.messages.content.masking.detectors import DETECTORS, RECOMMENDED
+from brokers.messages.content.masking.detectors import DETECTORS
+from brokers.messages.content.masking.presets import PERSONAL_DATA_RULES
 from brokers.messages.content.masking.rules import RuleError, validate_masking_rule
 from brokers.messages.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule, TraceLink
 from brokers.messages.content.trace_links import TraceTemplateError, validate_trace_template
@@ -46,17 +47,17 @@ def add_masking_rule(actor: Actor, kind: str, pattern: str) -> MaskingRule:
     return rule
 
 
-def list_missing_recommended_rules() -> list[tuple[str, str]]:
-    """Return the recommended masking rules that haven't been added yet, as (kind, pattern) pairs."""
+def list_missing_personal_data_rules() -> list[tuple[str, str]]:
+    """Return the rules for personal data that haven't been added yet, as (kind, pattern) pairs."""
     existing = set(MaskingRule.objects.values_list("kind", "pattern"))
-    return [rule for rule in RECOMMENDED if rule not in existing]
+    return [rule for rule in PERSONAL_DATA_RULES if rule not in existing]
 
 
-def add_recommended_rules(actor: Actor) -> int:
-    """Add the recommended masking rules that are missing, and return how many."""
-    missing = list_missing_recommended_rules()
+def add_personal_data_rules(actor: Actor) -> int:
+    """Add the rules for personal data that are missing, and return how many."""
+    missing = list_missing_personal_data_rules()
     with _audit_action(
-        actor, "masking_rule.add", "Recommended rules", patterns=[pattern for _, pattern in missing]
+        actor, "masking_rule.add", "Personal data", patterns=[pattern for _, pattern in missing]
     ) as done:
         rules = [MaskingRule(kind=kind, pattern=pattern) for kind, pattern in missing]
         MaskingRule.objects.bulk_create(rules, ignore_conflicts=True)

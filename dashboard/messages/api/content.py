@@ -131,14 +131,14 @@ def add_masking_rule(request: HttpRequest, body: NewMaskingRule) -> Status[Saved
     "/masking-rules/recommended",
     operation_id="add_recommended_masking_rules",
     response=AddedRules,
-    summary="Add the recommended masking rules",
+    summary="Mask personal data",
 )
 def add_recommended_masking_rules(request: HttpRequest) -> AddedRules:
-    """Add any recommended masking rules that don't exist yet.
+    """Add the masking rules for personal data, such as names and email addresses, that don't exist yet.
 
     Requires the administrator role on all brokers.
     """
-    return AddedRules(added=acting.add_recommended_rules(get_api_actor(request)))
+    return AddedRules(added=acting.add_personal_data_rules(get_api_actor(request)))
 
 
 @router.delete(

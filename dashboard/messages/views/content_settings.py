@@ -12,7 +12,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_http_methods
+from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers.core.units.plurals import pluralize
 from brokers.messages.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
@@ -43,7 +43,7 @@ def build_masking_context(form: MaskingTestForm) -> dict[str, Any]:
     context: dict[str, Any] = {
         "masking_rules": rules,
         "masking_form": form,
-        "missing": acting.list_missing_recommended_rules(),
+        "missing": acting.list_missing_personal_data_rules(),
     }
     if form.is_valid():
         content = load_content_reader().read(RawMessage(b"", b"", body=form.cleaned_data["sample"].encode()))
@@ -67,21 +67,12 @@ def add_masking_rule(request: HttpRequest) -> HttpResponse:
     return _render_form(request, "messages/content/add_masking_rule.html", form)
 
 
-@_get_or_post
+@require_POST
 @require_global_admin
-def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
-    """List the recommended masking rules that haven't been added yet, and add them on POST."""
-    if request.method == "POST":
-        count = acting.add_recommended_rules(get_request_actor(request))
-        messages.success(request, f"Added {count} masking {pluralize('rule', count)}.")
-        return redirect(_build_settings_url("masking"))
-    missing = acting.list_missing_recommended_rules()
-    context = {
-        "count": len(missing),
-        "values": [acting.describe_masking_rule(*rule) for rule in missing if rule[0] == MaskingRule.Kind.DETECTOR],
-        "fields": [pattern for kind, pattern in missing if kind == MaskingRule.Kind.FIELD],
-    }
-    return render(request, "messages/content/recommended.html", context)
+def mask_personal_data(request: HttpRequest) -> HttpResponse:
+    count = acting.add_personal_data_rules(get_request_actor(request))
+    messages.success(request, f"Added {count} masking {pluralize('rule', count)} for personal data.")
+    return redirect(_build_settings_url("masking"))
 
 
 @_get_or_post
@@ -250,7 +241,7 @@ def _confirm_delete(
 
 urlpatterns: list[URLPattern] = [
     path("settings/masking/add", add_masking_rule, name="masking_add"),
-    path("settings/masking/recommended", add_recommended_masking_rules, name="masking_recommended"),
+    path("settings/masking/personal-data", mask_personal_data, name="masking_personal_data"),
     path("settings/masking/<id:rule_id>/delete", delete_masking_rule, name="masking_delete"),
     path("settings/decoding/schemas/upload", upload_schema, name="decoding_upload"),
     path("settings/decoding/schemas/<id:schema_id>/delete", delete_schema, name="decoding_delete_schema"),

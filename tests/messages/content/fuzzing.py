@@ -15,11 +15,11 @@ import msgspec
 import zstandard
 
 from brokers.messages.content.decoding.values import MAX_BYTES, MAX_VALUES
-from brokers.messages.content.masking.detectors import RECOMMENDED
 from brokers.messages.content.reading import ContentReader
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from dashboard.messages.queries.message_view import MessageEvent, build_message_view
 from tests.messages.content.samples import (
+    PRESET_RULES,
     build_content_reader,
     build_sample_message,
     encode_avro_invoice,
@@ -43,7 +43,9 @@ _SPECIAL = (
 
 
 def build_readers() -> tuple[ContentReader, ContentReader]:
-    return build_content_reader(), build_content_reader(*RECOMMENDED, ("path", "customer.name"), ("regex", r"CUST-\d+"))
+    return build_content_reader(), build_content_reader(
+        *PRESET_RULES, ("path", "customer.name"), ("regex", r"CUST-\d+")
+    )
 
 
 def read_completely(reader: ContentReader, message: RawMessage) -> str:

@@ -13,6 +13,7 @@ import fastavro
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
 from brokers.messages.content.decoding.selection import Decoder, Decoders
+from brokers.messages.content.masking.presets import DEFAULT_RULES, PERSONAL_DATA_RULES
 from brokers.messages.content.masking.rules import Rules
 from brokers.messages.content.models import BodyFormat
 from brokers.messages.content.reading import ContentReader
@@ -20,6 +21,7 @@ from brokers.messages.content.settings import ContentSettings, parse_schema
 from brokers.messages.content.uploads import read_uploaded_schema
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
 
+PRESET_RULES = (*DEFAULT_RULES, *PERSONAL_DATA_RULES)
 # The files as a browser uploads them, without the folder in the import path.
 PROTO_FILES = {
     "order.proto": b"""

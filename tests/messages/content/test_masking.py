@@ -15,11 +15,11 @@ import zstandard
 
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.masking.detectors import RECOMMENDED
 from brokers.messages.content.reading import MASK, Content
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 from tests.messages.content.samples import (
+    PRESET_RULES,
     build_content_reader,
     build_sample_message,
     encode_avro_invoice,
@@ -116,7 +116,7 @@ def test_message_with_nothing_to_mask_is_unchanged() -> None:
         build_sample_message('{ "price": 1.10, "a\\u00e9": 1 }', ERROR),
         build_sample_message(encode_protobuf_order(id=7), type="shop.Order"),
     ):
-        content = build_content_reader(*RECOMMENDED).read(message)
+        content = build_content_reader(*PRESET_RULES).read(message)
         assert (content.export(), content.masked_value_count) == (message, 0)
 
 
@@ -165,7 +165,7 @@ def test_headers_and_properties_are_masked_by_name_and_path() -> None:
 
 def test_any_part_of_a_flattened_key_can_be_sensitive() -> None:
     document = {"customer.street[0]": "12 Main", "billing.card_holder[name]": "Bob Ray"}
-    assert mask_json(document, *RECOMMENDED) == dict.fromkeys(document, MASK)
+    assert mask_json(document, *PRESET_RULES) == dict.fromkeys(document, MASK)
 
 
 @all_cases("text", ["Ошибка", "订单处理失败", "第一个订单失败"])
@@ -227,7 +227,7 @@ def test_protobuf_fields_marked_debug_redact_are_masked() -> None:
     ],
 )
 def test_recommended_patterns_mask_sensitive_text(text: str, expected: str) -> None:
-    assert build_content_reader(*RECOMMENDED, ("regex", r"CUST-\d{8}")).mask_text(text) == expected.replace("#", MASK)
+    assert build_content_reader(*PRESET_RULES, ("regex", r"CUST-\d{8}")).mask_text(text) == expected.replace("#", MASK)
 
 
 def test_symfony_envelope_stays_readable() -> None:

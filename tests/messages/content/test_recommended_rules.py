@@ -1,4 +1,4 @@
-"""What the recommended rules mask, and what they leave readable."""
+"""What the default rules and those for personal data mask, and what they leave readable."""
 
 from __future__ import annotations
 
@@ -15,13 +15,17 @@ import pytest
 from django.apps import apps
 from django.db import connection
 
-from brokers.messages.content.masking.detectors import RECOMMENDED
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK, Content, load_content_reader
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
-from tests.messages.content.samples import build_content_reader, build_sample_message, encode_protobuf_order
+from tests.messages.content.samples import (
+    PRESET_RULES,
+    build_content_reader,
+    build_sample_message,
+    encode_protobuf_order,
+)
 from tests.support.cases import all_cases
 
 SENSITIVE = """password_confirmation passwordHash PASSWORDHASH password2 pwd DB_PWD secret_key aws_secret_access_key
@@ -33,7 +37,7 @@ NAME = 'Zoë O\'Neil & "Co"/😀'
 
 
 def read(body: Any, headers: dict[str, Any] | None = None, **properties: str) -> Content:
-    return build_content_reader(*RECOMMENDED).read(build_sample_message(body, headers, **properties))
+    return build_content_reader(*PRESET_RULES).read(build_sample_message(body, headers, **properties))
 
 
 def read_error(content: Content) -> str:
@@ -195,7 +199,7 @@ def test_base64_body_in_an_error_report_is_masked(library: str, key: str) -> Non
     document = {"id": 7, "user": {"surname": "Zebulon"}}
     text = json.dumps(document).encode()
     for body in (text, gzip.compress(text), msgspec.msgpack.encode(document)):
-        for rules in (RECOMMENDED, [("path", "user.surname")]):
+        for rules in (PRESET_RULES, [("path", "user.surname")]):
             message = build_sample_message(report | {key: base64.encodebytes(body).decode()})
             content = build_content_reader(*rules).read(message)
             assert json.loads(base64.b64decode(content.body.value[key])) == {"id": 7, "user": {"surname": MASK}}
@@ -215,7 +219,7 @@ def test_base64_headers_are_masked() -> None:
 
 def test_library_messages_without_personal_data_are_unchanged() -> None:
     for name, sample in SAMPLES.items():
-        assert build_content_reader(*RECOMMENDED).read(sample.message).export() == sample.message, name
+        assert build_content_reader(*PRESET_RULES).read(sample.message).export() == sample.message, name
 
 
 @pytest.mark.django_db
@@ -223,10 +227,11 @@ def test_library_messages_without_personal_data_are_unchanged() -> None:
 def test_upgrade_extends_only_the_recommended_rules(kept: int, is_extended: bool) -> None:
     migration = import_module("brokers.messages.content.migrations.0003_more_recommended_rules")
     before = {*migration.EARLIER[:kept], "pwd"}
+    MaskingRule.objects.all().delete()
     MaskingRule.objects.bulk_create(MaskingRule(kind="field", pattern=pattern) for pattern in before)
     migration.add_rules(apps, connection.schema_editor())
     extended = {*before, *migration.ADDED}
-    assert extended <= {pattern for kind, pattern in RECOMMENDED if kind == "field"}
+    assert extended <= {pattern for kind, pattern in PRESET_RULES if kind == "field"}
     assert set(MaskingRule.objects.values_list("pattern", flat=True)) == (extended if is_extended else before)
 
 

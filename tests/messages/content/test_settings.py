@@ -9,13 +9,14 @@ import cbor2
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
-from brokers.messages.content.masking.detectors import RECOMMENDED
+from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.models import BodySchema, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.samples import (
     AVRO_FILES,
+    PRESET_RULES,
     PROTO_FILES,
     build_descriptor_set,
     build_sample_message,
@@ -28,9 +29,12 @@ from tests.support.warren.pages import Page, signed_in
 
 def test_masking_rules_are_added_tested_and_deleted(admin: User) -> None:
     page = Page.open(signed_in(admin), "/settings/messages")
-    assert "No masking rules" in page.text
+    assert "Card numbers" in page.text
+    assert "Email addresses" not in page.text
     versions = {load_content_reader().version}
-    page = page.follow("Add recommended rules…").press(f"Add {len(RECOMMENDED)} rules")
+    page = page.press("Mask personal data")
+    assert tuple(MaskingRule.objects.values_list("kind", "pattern")) == PRESET_RULES
+    assert "Mask personal data" not in page.text
     form = page.follow("Add masking rule…")
     for kind, pattern, error in (
         ("regex", "(?<=a)b", "not valid RE2"),
@@ -96,10 +100,10 @@ def test_api_manages_schemas_and_rules(admin: User) -> None:
     assert [call("GET", path).json()["total"] for path in ("/schemas", "/decoding-rules", "/masking-rules")] == [
         2,
         3,
-        1,
+        1 + len(DEFAULT_RULES),
     ]
     assert call("DELETE", f"/masking-rules/{added['id']}").status_code == 204
-    assert not load_content_reader().has_masking_rules
+    assert MaskingRule.objects.count() == len(DEFAULT_RULES)
 
 
 @pytest.mark.django_db
@@ -115,4 +119,4 @@ def test_administrator_of_one_broker_cannot_change_rules() -> None:
         call("POST", "/decoding-rules", {"match": "queue", "pattern": "*", "format": "cbor"}),
     ]
     assert {response.status_code for response in responses} == {403}
-    assert list(MaskingRule.objects.all()) == [rule]
+    assert list(MaskingRule.objects.all())[len(DEFAULT_RULES) :] == [rule]

@@ -11,7 +11,6 @@ import pytest
 from django.template.loader import render_to_string
 
 from brokers.messages.archive import archiving
-from brokers.messages.content.masking.detectors import RECOMMENDED
 from brokers.messages.content.masking.rules import Rules
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import ContentReader, load_content_reader
@@ -24,6 +23,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
 from tests.messages.content.conftest import make_api_caller
+from tests.messages.content.samples import PRESET_RULES
 from tests.messages.content.test_planted_secret import crawl_message_pages
 from tests.support.builders import make_broker, make_user
 from tests.support.messages.dead_letters import Shop
@@ -123,7 +123,7 @@ def test_masked_traceparent_is_linked_only_when_revealed() -> None:
 
 
 def test_recommended_rules_keep_ordinary_ids() -> None:
-    reader = build_reader(*RECOMMENDED)
+    reader = build_reader(*PRESET_RULES)
     generator = random.Random(85)
     for tag in "Sx" * 200:
         value = f"00-{generator.randbytes(16).hex()}-{generator.randbytes(8).hex()}-01"

@@ -13,7 +13,9 @@ _BASE64: Final = re.compile(rb"(?![0-9a-f]*+\Z)[A-Za-z0-9+/\r\n]{40,}+={0,2}\s*+
 _JSON_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*+[\[{]")
 
 
-def is_impossible_to_inspect(body: Body, rules: Rules) -> bool:
+def must_hide_body(body: Body, rules: Rules) -> bool:
+    if not rules.hides_unreadable:
+        return False
     if body.form is BodyForm.TEXT:
         # A path such as `[0][1]` has no name to find in JSON that could not be parsed.
         if rules.has_unnamed_paths and _JSON_START.match(body.data):

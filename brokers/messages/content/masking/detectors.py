@@ -1,4 +1,4 @@
-"""Built-in patterns for sensitive values, and the recommended masking rules.
+"""Built-in patterns for sensitive values.
 
 Every pattern runs in linear time.
 """
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from brokers.messages.content.models import MaskingRule
+from brokers.messages.content.masking.cards import has_valid_luhn_checksum
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +25,6 @@ class Detector:
     hint: re.Pattern[str]
     pattern: re.Pattern[str]
     is_valid: Callable[[str], bool] = bool
-
-
-def _has_valid_luhn_checksum(number: str) -> bool:
-    digits = [int(digit) for digit in reversed(number) if digit.isdigit()]
-    return (sum(digits[::2]) + sum(sum(divmod(2 * digit, 10)) for digit in digits[1::2])) % 10 == 0
 
 
 def _has_valid_iban_checksum(iban: str) -> bool:
@@ -48,9 +43,10 @@ DETECTORS: Final = {
         re.compile(r"[2-6][0-9]{3}[0-9 -]{9}"),
         re.compile(
             r"(?<![0-9A-Za-z])(?<![0-9]\.)"
-            r"(?:[2-6][0-9]{12,18}|[2-6][0-9]{3}(?:[ -][0-9]{4}){3}|3[0-9]{3}[ -][0-9]{6}[ -][0-9]{4,5})(?![0-9A-Za-z])"
+            r"(?:[2-6][0-9]{12,18}|[2-6][0-9]{3}(?:[ -][0-9]{4}){3}(?: [0-9]{3})?"
+            r"|3[0-9]{3}[ -][0-9]{6}[ -][0-9]{4,5})(?![0-9A-Za-z])"
         ),
-        _has_valid_luhn_checksum,
+        has_valid_luhn_checksum,
     ),
     "iban": Detector(
         "IBANs",
@@ -79,18 +75,3 @@ DETECTORS: Final = {
         re.compile(r"(?<=://)[^\s/:@]{0,256}+:[^\s/@]{1,256}+(?:@[^\s/@,\"']{0,256}+(?=@)){0,8}(?=@)"),
     ),
 }
-
-_FIELDS: Final = (
-    *("*password", "*secret", "*token", "*api_key", "authorization", "cookie"),
-    *("*email", "*email_address", "*phone", "*phone_number"),
-    *("first_name", "last_name", "full_name", "date_of_birth", "birth_date", "street*", "*ssn"),
-    *("*card_number", "card_holder*", "cvv", "cvc", "*iban"),
-    *("pwd", "passwd", "passphrase", "credential", "private_key", "secret_key", "secret_id", "access_key"),
-    *("signing_key", "encryption_key", "surname", "given_name", "middle_name", "family_name", "dob", "birthday"),
-    *("address_line", '"*address[12]"', '"line[12]"'),
-    *("*customer_name", "*buyer_name", "*recipient_name", "*contact_name"),
-)
-RECOMMENDED: Final = (
-    *((MaskingRule.Kind.DETECTOR, name) for name in DETECTORS),
-    *((MaskingRule.Kind.FIELD, name) for name in _FIELDS),
-)

@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from brokers.messages.content.decoding.body import Body, BodyForm
-from brokers.messages.content.decoding.values import UnknownField, encode_json, is_plain_text, to_json_value
-from brokers.messages.content.masking.coverage import has_duplicate_keys, is_impossible_to_inspect
+from brokers.messages.content.decoding.values import MAX_BYTES, UnknownField, encode_json, is_plain_text, to_json_value
+from brokers.messages.content.masking.coverage import has_duplicate_keys, must_hide_body
 from brokers.messages.content.masking.pairs import SplitObject
 from brokers.messages.content.masking.rules import MASK, Path, Rules
 from brokers.messages.content.masking.text import TooComplexError
-from brokers.messages.content.masking.values import ValueMasker
+from brokers.messages.content.masking.values import ValueMasker, has_sensitive_text
 from brokers.rabbitmq.amqp import properties as codec
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -29,6 +29,8 @@ _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", 
 _TRUNCATION_MARGIN: Final = 1024
 # Before Python 3.11.5, a possessive group keeps what its last alternative consumed before failing, so order matters.
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
+# Text inside a binary body. Shorter runs of these bytes occur by chance.
+_READABLE_TEXT: Final = re.compile(rb"[ -~]{13,}")
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
 _UNNAMED: Final = "Numbered fields are masked because their names are unknown. An administrator can upload the schema."
 _TOO_COMPLEX: Final = "The body and headers are hidden because the message has too many values to mask."
@@ -46,7 +48,7 @@ class MaskedMessage:
 def mask_message(message: RawMessage, body: Body, rules: Rules) -> MaskedMessage:
     """Mask the sensitive values in a message and its decoded body.
 
-    Any content that can't be checked against the rules is hidden completely.
+    See `Rules.hides_unreadable` for content that can't be checked.
     """
     try:
         return _mask_all_parts(message, body, rules)
@@ -60,19 +62,17 @@ def _mask_all_parts(message: RawMessage, body: Body, rules: Rules) -> MaskedMess
     try:
         properties = codec.decode_properties(message.properties)
     except CodecError:
-        properties, unreadable = codec.Properties(), 1
+        properties = codec.Properties()
+        unreadable = int(rules.hides_unreadable or has_sensitive_text(message.properties, rules))
     headers = properties.headers or ()
     named = {name: _decode_text(value) for name in _TEXT_PROPERTIES if (value := getattr(properties, name))}
-    parts = [
-        masker.mask_fields(_get_body_value(body, rules), rules.paths),
-        masker.mask_fields(_decode_text(message.routing_key), ()),
-        masker.mask_fields(named, _get_masking_paths_for_message_part(rules, "properties")),
-        masker.mask_fields(
-            _amqp_table_to_dicts(headers, _BROKER_HEADERS), _get_masking_paths_for_message_part(rules, "headers")
-        ),
-    ]
-    value, routing_key, masked_named, masked_headers = (masker.mask_sensitive_strings(part) for part in parts)
-    masked_body = _build_masked_body(body, value, rules)
+    value, routing_key, masked_named, masked_headers = masker.mask_parts(
+        (_get_body_value(body, rules), rules.paths),
+        (_decode_text(message.routing_key), ()),
+        (named, _get_masking_paths_for_message_part(rules, "properties")),
+        (_amqp_table_to_dicts(headers, _BROKER_HEADERS), _get_masking_paths_for_message_part(rules, "headers")),
+    )
+    masked_body = _build_masked_body(body, value, rules, message.body)
     count = masker.count + unreadable
     if masked_body is not body and (masked_body.form is BodyForm.HIDDEN or not count):
         count += 1
@@ -104,35 +104,59 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
 
 
 def _get_body_value(body: Body, rules: Rules) -> Any:
-    return (
-        body.data.decode() if body.form is BodyForm.TEXT and not is_impossible_to_inspect(body, rules) else body.value
-    )
+    if body.is_structured or must_hide_body(body, rules):
+        return body.value
+    if body.form is BodyForm.TEXT:
+        return body.data.decode()
+    return [text.decode() for text in _READABLE_TEXT.findall(body.data)]
 
 
-def _build_masked_body(body: Body, value: Any, rules: Rules) -> Body:
+def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) -> Body:
     """Return a copy of `body` with its content replaced by the already masked `value`.
 
     If nothing was masked, return the original body.
     """
-    if is_impossible_to_inspect(body, rules):
+    if must_hide_body(body, rules):
         return Body(BodyForm.HIDDEN, compression=body.compression, remark=f"{body.remark} {_BINARY}".strip())
+    if body.is_structured:
+        return _build_structured_body(body, value, rules)
     if body.form is BodyForm.TEXT:
-        data = (value[:-_TRUNCATION_MARGIN] if body.truncated else value).encode()
-        if data == body.data:
-            return body
-        return replace(
-            body, data=_PHP_STRING.sub(_update_php_string_length_prefix, data) if data.startswith(b"O:") else data
-        )
-    if not body.is_structured:
+        data = value.encode()
+    else:
+        texts = iter(value)
+        data = _READABLE_TEXT.sub(lambda _: next(texts).encode(), body.data)
+    if data == body.data and not (body.truncated and _must_hide_rest(body, original, rules)):
         return body
-    if value == body.value and not has_duplicate_keys(body):
-        return body
-    has_unnamed = (
-        rules.needs_names and isinstance(value, dict) and any(isinstance(key, UnknownField) for key in body.value)
+    if body.truncated:
+        data = data[:-_TRUNCATION_MARGIN]
+        data = data.decode(errors="ignore").encode() if body.form is BodyForm.TEXT else data
+    return replace(
+        body, data=_PHP_STRING.sub(_update_php_string_length_prefix, data) if data.startswith(b"O:") else data
     )
+
+
+def _must_hide_rest(body: Body, original: bytes, rules: Rules) -> bool:
+    """Return whether to leave out the part of a large body that wasn't decoded."""
+    if rules.hides_unreadable:
+        return True
+    if body.compression or body.form is not BodyForm.TEXT:
+        return False
+    starts = range(MAX_BYTES, len(original), MAX_BYTES)
+    return any(has_sensitive_text(original[at - _TRUNCATION_MARGIN : at + MAX_BYTES], rules) for at in starts)
+
+
+def _build_structured_body(body: Body, value: Any, rules: Rules) -> Body:
+    if value == body.value and not _must_drop_duplicate_keys(body, rules):
+        return body
+    hides_unnamed = rules.hides_unreadable and rules.needs_names
+    has_unnamed = hides_unnamed and isinstance(value, dict) and any(isinstance(key, UnknownField) for key in body.value)
     return replace(
         body, data=encode_json(value), value=value, remark=f"{body.remark} {_UNNAMED if has_unnamed else ''}".strip()
     )
+
+
+def _must_drop_duplicate_keys(body: Body, rules: Rules) -> bool:
+    return has_duplicate_keys(body) and (rules.hides_unreadable or has_sensitive_text(body.data, rules))
 
 
 def _update_php_string_length_prefix(string: re.Match[bytes]) -> bytes:

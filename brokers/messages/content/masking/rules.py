@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 import re2
 
-from brokers.core.text.field_names import NameHint, NamePatterns, normalize_field_name
+from brokers.core.text.field_names import MAX_NAME, NameHint, NamePatterns, normalize_field_name, split_flattened_key
 from brokers.messages.content.masking.detectors import DETECTORS
+from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.models import MaskingRule
 
 MASK: Final = "••••••"
@@ -20,8 +21,6 @@ Path: TypeAlias = tuple[str | int | None, ...]
 
 _STEP: Final = re.compile(r"([^.\[\]]*)((?:\[(?:[0-9]{1,9}|\*|)\])*)")
 _INDEX: Final = re.compile(r"\[([^\]]*)\]")
-_KEY_PART: Final = re.compile(r"[^.\[\]]+")
-_MAX_NAME: Final = 256
 
 
 class RuleError(ValueError):
@@ -72,9 +71,14 @@ def validate_masking_rule(kind: str, pattern: str) -> None:
 
 
 class Rules:
-    """The compiled masking rules, built from (kind, pattern) pairs."""
+    """The compiled masking rules, built from (kind, pattern) pairs.
 
-    def __init__(self, rules: Iterable[tuple[str, str]]) -> None:
+    `hides_unreadable` says whether data that the rules can't inspect is masked completely. The default rules leave it
+    visible, but an administrator who adds a rule must be able to rely on it.
+    """
+
+    def __init__(self, rules: Collection[tuple[str, str]]) -> None:
+        self.hides_unreadable = any(rule not in DEFAULT_RULES for rule in rules)
         by_kind: dict[str, list[str]] = {kind: [] for kind in MaskingRule.Kind.values}
         for kind, pattern in rules:
             by_kind[kind].append(pattern)
@@ -94,7 +98,7 @@ class Rules:
 
     def should_mask_field(self, name: str) -> bool:
         """Return whether any masking rule matches this field name."""
-        return self._names is not None and self._cached_match(name[-_MAX_NAME:])
+        return self._names is not None and self._cached_match(name[-MAX_NAME:])
 
     def should_mask_field_in_text(self, name: str) -> bool:
         """Return whether to mask the value after this name in plain text, as in `password=secret`."""
@@ -115,13 +119,7 @@ class Rules:
         return self._names is not None and self._names.matches_whole(f"{parent.removesuffix('s')}_name")
 
     def _matches_field_name(self, name: str) -> bool:
-        names, forms = self._names, (name, *_split_flattened_key(name))
-        return names is not None and any(names.matches_whole(form) or names.matches_words(form) for form in forms)
-
-
-def _split_flattened_key(key: str) -> list[str]:
-    """Return the parts of a key such as `customer.email` or `customer[email]`, or [] for an ordinary key."""
-    return _KEY_PART.findall(key, 0, _MAX_NAME) if "." in key or "[" in key else []
+        return self._names is not None and self._names.matches(name)
 
 
 def _list_path_field_names(path: Path) -> list[str]:
@@ -136,7 +134,7 @@ def get_masking_paths_inside_field(paths: tuple[Path, ...], name: str) -> tuple[
     """
     if not paths:
         return paths
-    parts = _split_flattened_key(name)
+    parts = split_flattened_key(name)
     nested = paths if parts else ()
     for part in parts:
         if not nested or () in nested:

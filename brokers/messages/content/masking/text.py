@@ -85,11 +85,11 @@ def find_detector_matches(text: str, detector: Detector, effort: WorkBudget) -> 
     position = 0
     while match := detector.pattern.search(text, position):
         start = match.start()
-        effort.spend(4)
+        effort.spend()
         while match and not detector.is_valid(match[0]):
-            effort.spend()
             match = detector.pattern.fullmatch(text, start, start + max(match[0].rfind(" "), 0))
         if match:
+            effort.spend(3)
             yield match.span()
         position = match.end() if match else start + 1
 

@@ -21,7 +21,9 @@ from brokers.messages.content.decoding.values import (
     UnknownField,
     encode_json,
 )
-from brokers.messages.content.masking.coverage import has_duplicate_keys, is_impossible_to_inspect
+from brokers.messages.content.masking.cards import CardContext
+from brokers.messages.content.masking.coverage import has_duplicate_keys, must_hide_body
+from brokers.messages.content.masking.detectors import DETECTORS
 from brokers.messages.content.masking.embedded import (
     QUOTED_BASE64,
     WRAPPED_BODIES,
@@ -74,7 +76,6 @@ class _Base64Field:
 class ValueMasker:
     """Masks the sensitive values in one message.
 
-    First call `mask_fields` on the body, headers and properties. Then call `mask_sensitive_strings` on each result.
     Masking raises TooComplexError if it would take too long.
     """
 
@@ -88,7 +89,16 @@ class ValueMasker:
         self._has_base64_fields = False
         self._spans: dict[str, list[Span]] = {}
         self._texts: dict[str, None] = {}
-        self._masked: dict[str, tuple[str, int]] | None = None
+        self._parts: list[Any] = []
+
+    def mask_parts(self, *parts: tuple[Any, tuple[Path, ...]]) -> list[Any]:
+        """Return masked copies of a message's parts, such as its body and headers. Each comes with its path rules."""
+        self._parts += [value for value, _ in parts]
+        values = [self.mask_fields(value, paths) for value, paths in parts]
+        masked = self._compute_masked_strings()
+        if not masked and not self._has_base64_fields:
+            return values
+        return [self._replace_strings_with_masked_versions(value, masked) for value in values]
 
     def mask_fields(self, value: Any, paths: tuple[Path, ...]) -> Any:
         """Return a copy of `value` with its sensitive fields masked.
@@ -108,26 +118,13 @@ class ValueMasker:
             self._texts[text] = None
         return value
 
-    def mask_sensitive_strings(self, value: Any) -> Any:
-        """Mask sensitive patterns in all strings, numbers and keys of a value.
-
-        Secrets that were found elsewhere in the message are masked too.
-        """
-        if self._masked is None:
-            self._masked = self._compute_masked_strings()
-        return (
-            self._replace_strings_with_masked_versions(value, self._masked)
-            if self._masked or self._has_base64_fields
-            else value
-        )
-
     def _mask_object(self, fields: dict[str, Any], paths: tuple[Path, ...], pair_values: Container[str]) -> Any:
         result, rules = {}, self._rules
         for key, member in fields.items():
             is_new, self._texts[key] = key not in self._texts, None
             inside = paths and get_masking_paths_inside_field(paths, key)
             is_sensitive = rules.should_mask_field(key) if type(key) is str else self._is_sensitive_key(key)
-            if type(key) is Binary:
+            if type(key) is Binary and rules.hides_unreadable:
                 self._spans[key] = [(0, len(key))]
             if key in pair_values or () in inside or is_sensitive:
                 # Matching the words of a name is slow only the first time.
@@ -164,24 +161,32 @@ class ValueMasker:
         return result
 
     def _mask_string(self, text: str, paths: tuple[Path, ...], *, is_body: bool = False) -> Any:
-        if isinstance(text, (Binary, BinaryText)):
+        hides_unreadable = self._rules.hides_unreadable
+        if hides_unreadable and isinstance(text, (Binary, BinaryText)):
             self._mask_embedded(base64.b64decode(text) if isinstance(text, Binary) else text.encode(), paths)
             return self._mask_whole_value(text, is_guess=True)
         self._texts[text] = None
         if '"' in text:
             for match in QUOTED_BASE64.finditer(text):
                 self._effort.spend(4)
-                self._mask_embedded(decode_quoted_base64(match[1]), paths)
-                self._spans.setdefault(text, []).append((match.start(1), match.start(1) + len(match[1].rstrip("\\"))))
-        elif data := decode_base64(text, allow_binary=is_body):
+                self._mask_quoted_base64(match, paths)
+        elif data := decode_base64(text, allow_binary=is_body or type(text) is Binary):
             if result := self._mask_embedded(data, paths):
                 value, count = result
                 self.count += count
                 self._has_base64_fields = True
                 return _Base64Field(text, value, bool(count))
-            self._effort.spend(2)
-            return self._mask_whole_value(text, is_guess=True)
+            if hides_unreadable:
+                self._effort.spend(2)
+                return self._mask_whole_value(text, is_guess=True)
         return text
+
+    def _mask_quoted_base64(self, match: re.Match[str], paths: tuple[Path, ...]) -> None:
+        data = decode_quoted_base64(match[1])
+        self._mask_embedded(data, paths)
+        if self._rules.hides_unreadable or has_sensitive_text(data, self._rules):
+            end = match.start(1) + len(match[1].rstrip("\\"))
+            self._spans.setdefault(match.string, []).append((match.start(1), end))
 
     def _mask_embedded(self, data: bytes, paths: tuple[Path, ...]) -> tuple[Any, int] | None:
         """Mask the fields in embedded data, and remember their values.
@@ -192,16 +197,17 @@ class ValueMasker:
         if body is None or not (body.is_structured or body.form is BodyForm.TEXT):
             return None
         before = self.count
+        self._parts.append(body.value)
         self._embedding_depth += 1
         value = self.mask_fields(body.value if body.is_structured else body.data.decode(), (*paths, *self._rules.paths))
         self._embedding_depth -= 1
         count, self.count = self.count - before, before
-        is_complete = not (body.truncated or is_impossible_to_inspect(body, self._rules) or has_duplicate_keys(body))
-        return (value, count) if is_complete else None
+        is_complete = not (body.truncated or must_hide_body(body, self._rules) or has_duplicate_keys(body))
+        return (value, count) if is_complete or not self._rules.hides_unreadable else None
 
     def _is_sensitive_key(self, key: str) -> bool:
         # A field without a name could be any field.
-        is_unnamed = isinstance(key, UnknownField) and self._rules.needs_names
+        is_unnamed = isinstance(key, UnknownField) and self._rules.needs_names and self._rules.hides_unreadable
         return is_unnamed or isinstance(key, RedactedField) or self._rules.should_mask_field(key)
 
     def _mask_whole_value(self, value: Any, *, is_guess: bool = False) -> Any:
@@ -234,9 +240,8 @@ class ValueMasker:
                     self._remember_secret_from_text(text[start:end])
         # Most texts match no pattern, so each pattern is tried on all texts at once first.
         joined = "\0".join(texts)
-        for detector in self._rules.detectors:
-            for text in _find_texts_with_match(detector.hint, texts, joined):
-                spans.setdefault(text, []).extend(find_detector_matches(text, detector, self._effort))
+        for text, span in self._find_detector_matches(texts, joined):
+            spans.setdefault(text, []).append(span)
         for regex in self._rules.regexes:
             for text in texts if can_regex_match_joined_texts(regex, joined) else ():
                 spans.setdefault(text, []).extend(find_regex_matches(text, regex, self._effort))
@@ -244,6 +249,14 @@ class ValueMasker:
             spans.setdefault(text, []).append(span)
         masked = {text: mask_text_ranges(text, found) for text, found in spans.items() if found}
         return {text: result for text, result in masked.items() if result[1]}
+
+    def _find_detector_matches(self, texts: list[str], joined: str) -> Iterator[tuple[str, Span]]:
+        cards = CardContext(self._parts)
+        for detector in self._rules.detectors:
+            for text in _find_texts_with_match(detector.hint, texts, joined):
+                for span in find_detector_matches(text, detector, self._effort):
+                    if detector is not DETECTORS["card"] or cards.is_card_number(text, *span):
+                        yield text, span
 
     def _remember_secret_from_text(self, fragment: str) -> None:
         """Remember a secret that was found in text, so that it is also masked elsewhere in the message.
@@ -306,8 +319,12 @@ def mask_text(text: str, rules: Rules) -> str:
     """Mask the sensitive data in a single string, without looking at the rest of its message."""
     if not rules.enabled:
         return text
-    masker = ValueMasker(rules)
     try:
-        return str(masker.mask_sensitive_strings(masker.mask_fields(text, ())))
+        return str(ValueMasker(rules).mask_parts((text, ()))[0])
     except TooComplexError:
         return MASK
+
+
+def has_sensitive_text(data: bytes, rules: Rules) -> bool:
+    text = data.decode(errors="replace")
+    return mask_text(text, rules) != text
