@@ -100,7 +100,7 @@ class ContentReader:
         return mask_text(text, self.settings.rules)
 
     def has_field_rule_newer_than(self, last_name_rule: int) -> bool:
-        """Return whether a rule that masks a field was added after the rule with ID `last_name_rule`.
+        """Return whether a user added a rule that masks a field after the rule with ID `last_name_rule`.
 
         If so, previously masked text must not be shown, because it may still contain that field's value.
         """

@@ -193,6 +193,12 @@ class DigestMatcher:
         self._rows, self._digests = rows[order], digests[order]
         self._claimed = np.zeros(len(rows) + 1, np.uint32)
 
+    def find(self, digest: bytes) -> int | None:
+        """Return the first row with a digest, without claiming it."""
+        at = int(self._digests.searchsorted(digest))
+        is_found = at < len(self._rows) and self._digests[at] == digest.rstrip(b"\0")
+        return int(self._rows[at]) if is_found else None
+
     def claim(self, digest: bytes) -> int | None:
         first = int(self._digests.searchsorted(digest))
         at = first + int(self._claimed[first])

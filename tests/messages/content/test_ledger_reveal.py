@@ -9,6 +9,7 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import create_job
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.content.reading import MASK
+from brokers.messages.models import ArchiveSegment
 from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome, log_message_batch
 from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
@@ -16,6 +17,7 @@ from dashboard.accounts.models import AuditEntry, Permission, Role
 from tests.messages.content.test_planted_secret import make_operator
 from tests.support.builders import make_broker, make_user
 from tests.support.messages.dead_letters import Shop, replay
+from tests.support.messages.scans import scan_queue
 from tests.support.warren.pages import Page, signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
@@ -94,9 +96,39 @@ def test_ledger_of_a_removed_broker_can_be_revealed(job: Job) -> None:
 def test_id_that_a_rule_matched_during_the_replay_can_be_revealed(here: Broker, vhost: str, shop: Shop) -> None:
     MaskingRule.objects.create(kind="field", pattern="name")
     shop.dead_letter([b'{"name": "Zebulon"}'], lambda _: pika.BasicProperties(message_id="m-Zebulon"))
-    url = f"/api/v1/replays/{replay(here, vhost).pk}/letters"
+    url = f"/api/v1/replays/{replay(here, vhost, keeps_undo=True).pk}/letters"
     [(_, delivered, _)] = shop.take("work")
     client = signed_in(make_user("root", Role.ADMINISTRATOR))
     assert client.get(url, {"reveal": "x"}).json()["items"][0]["message_id"] == delivered.message_id
-    MaskingRule.objects.all().delete()
     assert client.get(url).json()["items"][0]["message_id"] == f"m-{MASK}"
+    # Without the message, Warren can't tell what the ID repeats.
+    ArchiveSegment.objects.all().delete()
+    assert client.get(url).json()["items"][0]["message_id"] == MASK
+
+
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize("target", [Target("origin"), Target("nowhere"), Target("queue", queue="missing")], ids=str)
+def test_ledger_is_masked_only_when_it_is_shown(
+    here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch, target: Target
+) -> None:
+    ids = ["reset-hunter2", "order-7"]
+    shop.dead_letter([b'{"token": "hunter2"}'] * 2, lambda number: pika.BasicProperties(message_id=ids[number]))
+    if target.queue:
+        # These messages are rejected, so only the scan has copies.
+        shop.channel.queue_declare(
+            "missing", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"}
+        )
+        scan_queue(here, vhost)
+    with monkeypatch.context() as patch:
+        patch.setattr("brokers.messages.content.reading.mask_message", lambda *_: pytest.fail("The replay masked."))
+        job = replay(here, vhost, target=target, keeps_undo=True)
+    client = signed_in(make_user("root", Role.ADMINISTRATOR))
+    items = client.get(f"/api/v1/replays/{job.pk}/letters").json()["items"]
+    assert [item["message_id"] for item in items] == [f"reset-{MASK}", "order-7"], job.detail
+
+
+def test_default_rules_leave_the_ids_in_an_old_ledger_visible(job: Job) -> None:
+    MaskingRule.objects.filter(pattern="email").delete()
+    client = signed_in(make_user("root", Role.ADMINISTRATOR))
+    first = client.get(f"/api/v1/replays/{job.pk}/letters").json()["items"][0]
+    assert (first["message_id"], first["routing_key"]) == ("ledger-0", "key.ann")

@@ -145,7 +145,6 @@ class MessageIntake:
         if outcome is None:
             outcome, note = self._get_initial_outcome(outgoing)
             self._risks.add(outgoing, is_sent=not note)
-        masked_id = self._filter.mask_message_id(incoming.raw, outgoing.message_id)
         entry = Entry(
             incoming.digest,
             outgoing.exchange,
@@ -156,17 +155,14 @@ class MessageIntake:
             outgoing.replays,
             note=note,
             key=outgoing.key,
-            message_id=masked_id,
+            message_id=outgoing.message_id,
             lasting=self.source.get_stable_digest(incoming),
-            masked_key=self._filter.mask_routing_key(incoming.raw, outgoing.routing_key) if outgoing.exchange else None,
-            last_name_rule=self._filter.last_name_rule,
             publish_id=outgoing.publish_id,
             repeat=verdict.repeat,
             body_id=outgoing.body_id,
             is_unchanged=outgoing.is_unchanged,
             ttl_ms=incoming.ttl_ms,
             doubt=incoming.doubt,
-            unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
         )
         if outgoing.edited_body is not None:
             entry.sent_body = hash_original_body(outgoing.properties, outgoing.edited_body)

@@ -12,8 +12,7 @@ from brokers.messages.identity import hash_message
 from brokers.messages.replay.spec import MessageSelection
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
-from brokers.rabbitmq.amqp.properties import decode_headers, get_text_property
-from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.dead_letters.deaths import parse_deaths
 
 
@@ -31,31 +30,13 @@ class ReplayFilter:
         """
         self._key_versions = key_versions
         self._reader = reader
-        self.last_name_rule = reader.settings.last_name_rule
+        self._unmasked_reader = reader.without_masking()
         if selection.from_scan is not None:
             raise ValueError("A selection from a scan must be resolved to digests first.")
         self._selection = selection
         self._selects_all = selection.selects_all
         self._digests = Counter(bytes.fromhex(text) for text in selection.digests)
         self._left = Counter(self._digests)
-
-    def mask_message_id(self, message: Delivery, message_id: bytes) -> bytes:
-        """Return the message ID with personal data masked, for storage in the replay's log.
-
-        The ID can't be masked later, because masking needs the whole message and the log doesn't store it.
-        """
-        if not message_id or not self._reader.has_masking_rules:
-            return message_id
-        return get_text_property(self._reader.read(message).masked_message.properties, "message_id") or b""
-
-    def mask_routing_key(self, message: Delivery, key: bytes) -> bytes | None:
-        """Return the routing key with personal data masked, or None if there is nothing to mask."""
-        if not self._reader.has_masking_rules:
-            return None
-        masked = self._reader.read(
-            RawMessage(message.exchange, key, message.properties, message.body)
-        ).masked_message.routing_key
-        return None if masked == key else masked
 
     def try_claim_digest(self, digest: bytes) -> bool:
         """Use up one occurrence of `digest` in the list of selected messages, and return whether one was left.
@@ -77,13 +58,20 @@ class ReplayFilter:
             return True
         if chosen.digests and not self._match_digest(message):
             return False
+        # Masking is slow, so only the messages that match without it are masked.
+        if not self._matches_content(self._unmasked_reader.read(message)):
+            return False
         content = self._reader.read(message)
+        if self._reader.has_masking_rules and not self._matches_content(content):
+            return False
+        return not chosen.groups or group_key in chosen.groups or content.is_in_groups(self._key_versions)
+
+    def _matches_content(self, content: Content) -> bool:
+        chosen = self._selection
         if chosen.text and not content.contains_text(chosen.text):
             return False
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
-        if any((chosen.headers, chosen.routing_key, *by_death)) and not self._matches_headers(content):
-            return False
-        return not chosen.groups or group_key in chosen.groups or content.is_in_groups(self._key_versions)
+        return not any((chosen.headers, chosen.routing_key, *by_death)) or self._matches_headers(content)
 
     def _match_digest(self, message: Delivery) -> bool:
         digest = hash_message(message)

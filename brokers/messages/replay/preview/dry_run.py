@@ -252,6 +252,7 @@ class _Forecast:
         self._filter = ReplayFilter(spec.select, self._reader, key_versions)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
+        self._masked_keys: dict[bytes, str] = {}
         self._changes = ChangeCounter(self._reader)
         # Keyed by (route, queue).
         self._duplicates: Counter[tuple[_WayKey, str]] = Counter()
@@ -374,9 +375,13 @@ class _Forecast:
     def _mask_routing_key(self, message: Delivery, outgoing: Outgoing) -> str:
         """Return the outgoing routing key for display, since routing keys can contain personal data."""
         key = outgoing.routing_key
-        if outgoing.exchange or outgoing.destination.queue not in self._topology.queues:
-            key = self._filter.mask_routing_key(message, key) or key
-        return self._reader.mask_text(key.decode(errors="replace"))
+        if not outgoing.exchange and outgoing.destination.queue in self._topology.queues:
+            return key.decode(errors="replace")
+        # Masking is slow. If a key's first message leaves it visible, no other message can hide it.
+        if key not in self._masked_keys:
+            content = self._reader.read(RawMessage(message.exchange, key, message.properties, message.body))
+            self._masked_keys[key] = content.masked_message.routing_key.decode(errors="replace")
+        return self._masked_keys[key]
 
     def _explain_unroutable_message(self, outgoing: Outgoing, exchange: str, key: str) -> str:
         if self._spec.target.kind == "own_queue":

@@ -117,16 +117,16 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     note: str = ""
     key: bytes = b""
     lasting: bytes = b""
-    # The routing key for display, if masking changes it.
+    # Up to 1.3, a replay masked `message_id` and the routing key in advance. This is the key, if that changed it.
     masked_key: bytes | None = None
-    # The rules that masked `message_id` and `masked_key`: see `ContentReader.has_field_rule_newer_than`.
+    # The rules that it used: see `ContentReader.has_field_rule_newer_than`.
     last_name_rule: int = 0
     # Empty in a ledger from 1.1 or earlier.
     publish_id: bytes = b""
     repeat: Repeat = Repeat.NO
     # Identifies a repeated failure if the consumer's library drops headers.
     body_id: bytes = b""
-    # The original ID, if masking changed `message_id`. Only a reveal shows it. None in a ledger from 1.1 or earlier.
+    # The original ID, if 1.2 or 1.3 masked `message_id`. Only a reveal shows it.
     unmasked_id: bytes | None = None
     # The message was put back in its queue with the same digest.
     is_unchanged: bool = False

@@ -15,17 +15,14 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.notes import ArchiveNote, Doubt
 from brokers.messages.archive.space import require_archive_space
 from brokers.messages.archive.storage import insert_messages
-from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ArchiveFullError, ReplayError
 from brokers.messages.identity import has_message_id
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.replay.preparing.selection_filter import ReplayFilter
 from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.recovery.departures import RedeliveryTracker, load_possibly_sent_messages
 from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
 from brokers.messages.replay.sending.batch import SourceMessage
 from brokers.messages.replay.sources.stored_source import StoredSource
-from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.undo.attempts import read_replay_key
 from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.properties import get_text_property
@@ -61,7 +58,6 @@ class _DatabaseMove:
         self._source = source
         self._spec = spec
         self._total = total
-        self._masking = ReplayFilter(MessageSelection(), load_content_reader(spec.queue), {})
         doubts = load_possibly_sent_messages(broker, spec.vhost, spec.queue, undo_of=spec.undo_of)
         self._doubts = RedeliveryTracker(doubted=doubts)
 
@@ -114,9 +110,6 @@ class _DatabaseMove:
         entry.body_id = hash_body_id(raw.body) if LIBRARY_BODY.match(raw.body) else b""
         entry.doubt = doubt.value
         entry.note = str(doubt.label)
-        entry.last_name_rule = self._masking.last_name_rule
         if has_message_id(raw):
-            message_id = get_text_property(raw.properties, "message_id") or b""
-            entry.message_id = self._masking.mask_message_id(raw, message_id)
-            entry.unmasked_id = None if entry.message_id == message_id else message_id
+            entry.message_id = get_text_property(raw.properties, "message_id") or b""
         return entry

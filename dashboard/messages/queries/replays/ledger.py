@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
 
 import msgspec
 from django.db.models import QuerySet
@@ -15,6 +14,7 @@ from django.db.models import QuerySet
 from brokers.messages.content.reading import MASK, ContentReader
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
+from brokers.messages.replay.recovery.originals import OriginalFinder
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
 from dashboard.messages.queries.replays.visible_replays import Replay
@@ -65,18 +65,27 @@ class LedgerMessage:
     replay_key: str = ""
     last_name_rule: int = 0
 
-    def with_masked_personal_data(self, reader: ContentReader) -> LedgerMessage:
-        """Return a copy with personal data masked by the current rules."""
-        if not reader.has_masking_rules:
-            return self
-        if reader.has_field_rule_newer_than(self.last_name_rule):
+    def with_masks(self, reader: ContentReader, original: Message | None) -> LedgerMessage:
+        """Return a copy with its ID and routing key masked by the current rules.
+
+        Both can repeat the value of a masked field, which only the `original` message shows.
+        """
+        message_id, key = self.message_id, self.routing_key
+        if original is not None:
+            masked = reader.read(replace(original, routing_key=key.encode())).masked_message
+            if masked.properties != original.properties and MASK not in message_id:
+                message_id = message_id and (_read_message_id(masked) or MASK)
             # The default exchange's routing key is a queue name.
-            key = MASK if self.exchange and self.routing_key else reader.mask_text(self.routing_key)
-            return replace(self, message_id=self.message_id and MASK, routing_key=key)
-        properties = encode_properties(Properties(message_id=self.message_id.encode()[:255]))
-        shown = reader.read(Message(b"", self.routing_key.encode(), properties, b"")).masked_message
-        message_id = (get_text_property(shown.properties, "message_id") or b"").decode(errors="replace")
-        return replace(self, message_id=message_id, routing_key=shown.routing_key.decode(errors="replace"))
+            key = masked.routing_key.decode(errors="replace") if self.exchange else key
+            return replace(self, message_id=message_id, routing_key=key)
+        if reader.has_field_rule_newer_than(self.last_name_rule):
+            key = MASK if self.exchange and key else reader.mask_text(key)
+            return replace(self, message_id=message_id and MASK, routing_key=key)
+        properties = encode_properties(Properties(message_id=message_id.encode()[:255]))
+        masked = reader.read(Message(b"", key.encode(), properties, b"")).masked_message
+        return replace(
+            self, message_id=_read_message_id(masked), routing_key=masked.routing_key.decode(errors="replace")
+        )
 
     def without_target_details(self) -> LedgerMessage:
         """Return a copy without the exchange, routing key and note.
@@ -134,19 +143,22 @@ def read_ledger_messages(
             if left <= 0:
                 break
         skip = 0
-    lines = (
-        message
-        for number, first in numbers
-        for message in _decode_ledger_batch(
-            _get_ledger_batches(job_id).get(number=number),
-            chosen,
-            newest_first=newest_first,
-            is_revealed=replay.is_ledger_revealed,
-        )[first:]
-    )
-    for message in islice(lines, count):
-        visible = message.without_target_details() if replay.hides_target else message
-        yield visible if replay.is_ledger_revealed else visible.with_masked_personal_data(replay.reader)
+    originals = OriginalFinder(job_id, replay.job.broker_id or 0, replay.spec.vhost, replay.spec.queue)
+    left = count
+    for number, first in numbers:
+        batch = _get_ledger_batches(job_id).get(number=number)
+        lines = _decode_ledger_batch(batch, chosen, newest_first=newest_first, is_revealed=replay.is_ledger_revealed)
+        lines = lines[first:][:left]
+        if left is not None:
+            left -= len(lines)
+        if replay.hides_target:
+            lines = [line.without_target_details() for line in lines]
+        if replay.is_ledger_revealed or not replay.reader.has_masking_rules:
+            yield from lines
+            continue
+        found = originals.find_messages(batch, {bytes.fromhex(line.digest) for line in lines})
+        for line in lines:
+            yield line.with_masks(replay.reader, found.get(bytes.fromhex(line.digest)))
 
 
 def find_ledger_messages(replay: Replay, message_id: str, count: int) -> LedgerMatches:
@@ -177,6 +189,10 @@ def count_ledger_entries(job_id: int, outcomes: Collection[MessageOutcome] = ())
         _count_matching_outcomes(bytes(codes), chosen)
         for codes in _get_ledger_batches(job_id).values_list("outcomes", flat=True).iterator()
     )
+
+
+def _read_message_id(message: Message) -> str:
+    return (get_text_property(message.properties, "message_id") or b"").decode(errors="replace")
 
 
 def _get_ledger_batches(job_id: int) -> QuerySet[LedgerBatch]:
