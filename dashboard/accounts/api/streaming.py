@@ -10,7 +10,7 @@ import asyncio
 import threading
 import weakref
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from asgiref.sync import sync_to_async
 from django.core.handlers.asgi import ASGIRequest
@@ -21,23 +21,40 @@ from dashboard.accounts.api.auth import Person
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
 from dashboard.core.api.errors import ProblemError
+from dashboard.core.csv_format import format_csv_line
 
 # Concurrent streams per web process. Each one uses a thread and much of a CPU core.
 MOST_AT_ONCE = 4
 MOST_A_PERSON = 2
 LONGEST_S = 900.0
+_RELOAD_EVERY_S = 1.0
 
 _running: Counter[int] = Counter()
 _lock = threading.Lock()
 
 
+def encode_csv_error(detail: str) -> bytes:
+    return format_csv_line([f"error: {detail}"]).encode()
+
+
 def build_download_response(
-    request: HttpRequest, rights: Rights, pieces: Iterator[bytes], content_type: str, file_name: str
+    request: HttpRequest,
+    rights: Rights,
+    pieces: Iterator[bytes],
+    content_type: str,
+    file_name: str,
+    *,
+    encode_error: Callable[[str], bytes] = encode_csv_error,
 ) -> StreamingHttpResponse:
-    """Return a response that streams a file. Raises ProblemError (429) if too many streams are open."""
+    """Return a response that streams a file. Raises ProblemError (429) if too many streams are open.
+
+    If the reader's permissions change, the file ends with a line from `encode_error`, and the transfer is aborted.
+    """
     release = _register_active_download(rights.user_id or 0)
     try:
-        answer = build_streaming_response(request, pieces, content_type)
+        answer = build_streaming_response(
+            request, _stop_without_access(request, rights, pieces, encode_error), content_type
+        )
     except BaseException:
         release()
         raise
@@ -55,29 +72,36 @@ def build_streaming_response(request: HttpRequest, pieces: Iterator[bytes], cont
     return StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8", headers=headers)
 
 
-def build_abort_checker(
-    request: HttpRequest, rights: Rights, *, remedy: str = "Use a shorter time range or a larger step."
-) -> Callable[[], str]:
-    """Return a function that checks whether a streaming response must be aborted.
+def _stop_without_access(
+    request: HttpRequest, rights: Rights, pieces: Iterator[bytes], encode_error: Callable[[str], bytes]
+) -> Iterator[bytes]:
+    """Yield the pieces until the time is up or the reader's permissions change. A check costs one cheap query."""
+    epoch = None
+    reload_at = 0.0
+    ends_at = clock.monotonic() + LONGEST_S
+    try:
+        for piece in pieces:
+            detail = ""
+            latest_epoch = get_rights_epoch()
+            # A token or session can also expire, which doesn't change the epoch.
+            if latest_epoch != epoch or clock.monotonic() >= reload_at:
+                epoch = latest_epoch
+                reload_at = clock.monotonic() + _RELOAD_EVERY_S
+                if reload_rights(request) != rights:
+                    detail = "Your permissions changed during the request. Try again."
+            if clock.monotonic() > ends_at:
+                detail = f"The request took longer than {LONGEST_S / 60:.0f} minutes. Export less at a time."
+            if detail:
+                yield encode_error(detail)
+                raise BrokenOffError(detail)
+            yield piece
+    finally:
+        _close(pieces)
 
-    The function returns an error message if the stream has run too long or the user's permissions have changed, and ""
-    otherwise. A check normally costs one cheap query.
-    """
-    epoch = get_rights_epoch()
-    ends = clock.monotonic() + LONGEST_S
 
-    def get_abort_reason() -> str:
-        nonlocal epoch
-        if clock.monotonic() > ends:
-            return f"The request took longer than {LONGEST_S / 60:.0f} minutes. {remedy}"
-        now = get_rights_epoch()
-        if now != epoch:
-            epoch = now
-            if reload_rights(request) != rights:
-                return "Your permissions changed during the request. Try again."
-        return ""
-
-    return get_abort_reason
+def _close(pieces: Iterator[bytes]) -> None:
+    if isinstance(pieces, Generator):
+        pieces.close()
 
 
 def reload_rights(request: HttpRequest) -> Rights:
@@ -120,9 +144,7 @@ async def _iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
         # This is the only way to make Django abort a response, so that the client sees that it is incomplete.
         raise asyncio.CancelledError from None
     finally:
-        close = getattr(pieces, "close", None)
-        if close is not None:
-            await sync_to_async(close)()
+        await sync_to_async(_close)(pieces)
 
 
 class BrokenOffError(Exception):

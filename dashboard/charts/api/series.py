@@ -18,7 +18,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_rights
-from dashboard.accounts.api.streaming import build_abort_checker, build_download_response
+from dashboard.accounts.api.streaming import build_download_response
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
 from dashboard.charts.api.series_objects import SeriesObjects, resolve_series_objects
@@ -30,7 +30,7 @@ from dashboard.charts.api.series_request import (
     negotiate_format,
     parse_series_query,
 )
-from dashboard.charts.api.series_rows import SeriesExport, generate_export, get_content_type
+from dashboard.charts.api.series_rows import SeriesExport, build_writer, generate_export, get_content_type
 from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.core.api.schemas import (
@@ -144,9 +144,8 @@ def _build_streaming_response(
     export = SeriesExport(broker.pk, query.kind, subject, spec, form, query.spread)
     plain_name = re.sub(r"[^A-Za-z0-9-]+", "-", broker.name).strip("-")[:40] or "broker"
     name = f"{plain_name}-{query.kind}-{spec.start_ms // 1000}-{spec.end_ms // 1000}.{form}"
-    return build_download_response(
-        request, person, generate_export(export, build_abort_checker(request, person)), get_content_type(form), name
-    )
+    pieces, encode_error = generate_export(export), build_writer(export).encode_error
+    return build_download_response(request, person, pieces, get_content_type(form), name, encode_error=encode_error)
 
 
 def _build_json_response(

@@ -10,7 +10,7 @@ import csv
 import io
 import logging
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from brokers.metrics.read import SeriesByObject, read_metrics, read_metrics_by_object
 from brokers.metrics.registry import list_metric_names
 from brokers.metrics.series.metrics import Kind
-from dashboard.accounts.api.streaming import BrokenOffError
+from dashboard.accounts.api.streaming import BrokenOffError, encode_csv_error
 from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
 from dashboard.common.api.metric_names import get_metric_unit
@@ -91,31 +91,28 @@ def split_into_chunks(objects: int, spec: SeriesRequest, max_values: int = PIECE
         start_ms = end_ms
 
 
-def generate_export(export: SeriesExport, may_go_on: Callable[[], str]) -> Iterator[bytes]:
+def build_writer(export: SeriesExport) -> _CsvWriter | _JsonLinesWriter:
+    return _CsvWriter(export) if export.form is SeriesFormat.CSV else _JsonLinesWriter(export)
+
+
+def generate_export(export: SeriesExport) -> Iterator[bytes]:
     """Yield a time series export as chunks of CSV or JSON Lines.
 
-    `may_go_on` is called before each chunk, and returns "" to continue or an error message to abort. If the export is
-    aborted or fails, this generator yields an error line and then raises BrokenOffError, so that the client can tell
+    If the export fails, this generator yields an error line and then raises BrokenOffError, so that the client can tell
     that the download is incomplete.
     """
-    writer = _CsvWriter(export) if export.form is SeriesFormat.CSV else _JsonLinesWriter(export)
+    writer = build_writer(export)
     yield writer.encode_header()
     count = 0
     resolution_ms = 0
     try:
         for piece in split_into_chunks(len(export.objects), export.spec):
-            detail = may_go_on()
-            if detail:
-                yield writer.encode_error(detail)
-                raise BrokenOffError(detail)
             many = _read_chunk(export, piece)
             resolution_ms = max(resolution_ms, many.resolution_ms)
             objects = export.objects[piece.first : piece.last]
             for text, written in _encode_batches(writer, export, objects, many):
                 count += written
                 yield text
-    except (BrokenOffError, GeneratorExit):
-        raise
     except Exception as error:
         logger.exception("A series stream for broker %s was interrupted.", export.broker_id)
         yield writer.encode_error("Reading failed. The rows so far are valid. See Warren's log for details.")
@@ -265,7 +262,7 @@ class _CsvWriter:
         )
 
     def encode_error(self, detail: str) -> bytes:
-        return encode_csv([[f"error: {detail}"]])
+        return encode_csv_error(detail)
 
     def encode_footer(self, _count: int, _resolution_ms: int) -> bytes:
         # CSV has no footer. A normal end of the transfer shows that the export is complete.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from http import HTTPStatus
 from itertools import islice
@@ -23,7 +23,7 @@ from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
-from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
+from dashboard.accounts.api.streaming import build_download_response
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
@@ -179,7 +179,7 @@ def list_replay_messages(
     outcomes = [ledger.BY_NAME[query.outcome]] if query.outcome else []
     if query.format == "csv":
         person = get_api_rights(request)
-        pieces = _generate_replay_messages_csv(replay, outcomes, build_abort_checker(request, person))
+        pieces = _generate_replay_messages_csv(replay, outcomes)
         return build_download_response(request, person, pieces, "text/csv", f"replay-{replay.job.pk}.csv")
     total = ledger.count_ledger_entries(replay.job.pk, outcomes)
     entries = ledger.read_ledger_messages(replay, outcomes, start=query.page_slice.start, count=query.page_size)
@@ -374,16 +374,11 @@ def _parse_unix_seconds(field: str, text: str) -> int | None:
     return None if at_ms is None else at_ms // 1000
 
 
-def _generate_replay_messages_csv(
-    replay: visible_replays.Replay, outcomes: list[MessageOutcome], why_not: Callable[[], str]
-) -> Iterator[bytes]:
+def _generate_replay_messages_csv(replay: visible_replays.Replay, outcomes: list[MessageOutcome]) -> Iterator[bytes]:
     yield encode_csv([_COLUMNS])
     messages = map(serialize_ledger_entry, ledger.read_ledger_messages(replay, outcomes))
     while some := list(islice(messages, _ROWS_A_PIECE)):
         yield encode_csv([_escape_csv_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
-        if detail := why_not():
-            yield encode_csv([[f"error: {detail}"]])
-            raise BrokenOffError
 
 
 def _escape_csv_cell(value: object) -> object:

@@ -192,7 +192,7 @@ def test_export_loads_one_chunk_at_a_time(monkeypatch: pytest.MonkeyPatch) -> No
         SeriesRequest(("ready", "unacked", "consumers"), 0, 5000, 1000),
         SeriesFormat.JSONL,
     )
-    made = generate_export(wanted, lambda: "")
+    made = generate_export(wanted)
     assert len(next(made)) < 1000
     assert asked_for == []
     first = next(made)
@@ -213,7 +213,7 @@ def test_failed_export_ends_with_an_error_line(form: SeriesFormat, monkeypatch: 
         SeriesRequest(("ready",), 0, 5000, 1000),
         form,
     )
-    made = generate_export(wanted, lambda: "")
+    made = generate_export(wanted)
     next(made)
     last = next(made).decode()
     assert "error" in last
