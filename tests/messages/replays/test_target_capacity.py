@@ -1,5 +1,6 @@
 """A replay with no options sends only what its target can hold."""
 
+import time
 from collections import Counter
 
 import pika
@@ -194,3 +195,24 @@ def test_moved_messages_that_return_to_their_work_queue_are_no_failures(watched_
     assert not shop.channel.basic_get("work")[0].redelivered
     scan_queue(watched_broker, vhost, "work")
     assert "came_back" not in Job.objects.get(pk=job.pk).counts
+
+
+@pytest.mark.parametrize("source", ["work", "dead"])
+def test_source_queue_is_not_read_after_a_move(watched_broker, vhost, shop, api, source):
+    shop.channel.queue_declare("holding", durable=True)
+    if source == "dead":
+        fail_numbers(shop, 20)
+    else:
+        publish_numbers(shop, 20, "work")
+        shop.wait("work", 20)
+    with Application(shop, queue="holding") as application:
+        job = run_replay(api, watched_broker, vhost, queue=source, to_queue="holding")
+        wait_until_processed(application.processed, 20)
+        publish_numbers(shop, 30, source)
+        shop.wait(source, 30)
+        # Warren waits for the statistics before it reads a queue.
+        end = time.monotonic() + 20
+        while time.monotonic() < end:
+            check_result(job)
+            time.sleep(0.5)
+    assert [method.redelivered for method, _, _ in shop.take(source)] == [False] * 30

@@ -114,14 +114,13 @@ class ReplayMonitor:
         routes = {message.route for message in messages} - self._routes
         if not routes or self._spec.target.is_put_back:
             return
-        # New messages in a work queue are no failures, even if they are moved ones that have returned.
-        are_dead_letters = self.is_local and any(message.outgoing.source.has_failed for message in messages)
+        may_return = self.is_local and any(map(self._may_fail_into_source, messages))
         try:
-            if are_dead_letters and self._source_queue:
+            if may_return and self._source_queue:
                 self._add_failure_queue(self._spec.queue)
             names = {queue.name for route in routes if route for queue in route.queues}
             for name in sorted(names - self._watch.targets.keys()):
-                self._add_target(name, {self._spec.queue} if are_dead_letters else set())
+                self._add_target(name, {self._spec.queue} if may_return else set())
         except (BrokerError, BudgetSpentError) as error:
             if self._spec.is_protected and isinstance(error, UnreachableError):
                 raise
@@ -301,6 +300,21 @@ class ReplayMonitor:
         name = self._spec.queue
         growth = read.depth + self._removed[name] - self._watch.failure_queues[name].level
         self._removed[name] -= min(max(0, growth), read.max_redeliveries)
+
+    def _may_fail_into_source(self, message: ReplayMessage) -> bool:
+        """Return whether a message goes back to the consumer that failed it, as opposed to being moved.
+
+        After a move, the source is watched only if the target dead-letters into it.
+        """
+        source = message.outgoing.source
+        if not source.has_failed:
+            return False
+        if self._spec.target.kind in {"origin", "own_queue"}:
+            return True
+        if not source.queue:
+            # Some libraries don't record the queue.
+            return source.origin is not None
+        return message.route is not None and any(queue.name == source.queue for queue in message.route.queues)
 
     def _add_target(self, name: str, other_failure_queues: set[str]) -> None:
         watch, meter = self._watch, self.meter
