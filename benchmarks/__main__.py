@@ -27,6 +27,7 @@ _PACKAGES = {
         "group_page",
         "large_scans",
         "live_tap",
+        "masking_cost",
         "protected_peek",
         "replays_pace",
     ),
