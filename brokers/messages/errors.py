@@ -24,6 +24,15 @@ class ArchiveFullError(MessagesError):
     """The archive has reached its size limit, or the disk is almost full. The remaining messages stay in RabbitMQ."""
 
 
+class MaskedExportError(MessagesError):
+    """An export would mask a value, and its caller didn't ask for that. Scripts export a queue before they purge it."""
+
+    def __init__(self, note: str = "") -> None:
+        super().__init__(
+            f"The export failed, because a message has masked values that the file would lack. {note}".strip()
+        )
+
+
 class ContentUnavailableError(MessagesError):
     """The content of a stored message can't be loaded."""
 

@@ -22,6 +22,7 @@ from brokers.messages.content.masking.rules import MASK
 from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
 from brokers.messages.content.text_search import build_search_variants
+from brokers.messages.errors import MaskedExportError
 from brokers.messages.groups import Group, compute_group, version_2, version_3
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
 from brokers.messages.groups.grouping import VERSION, read_group_and_failure, split_by_listener
@@ -277,6 +278,11 @@ class Content:
         escaped = self.body.form is BodyForm.JSON and b"\\" in self.body.data
         data = encode_json(self.body.value) if escaped else self.body.data
         return any(form in data for form in forms)
+
+    def require_no_masks(self) -> None:
+        """Call this before writing the message to a file, unless the user wants masks. Raises MaskedExportError."""
+        if self.masked_value_count:
+            raise MaskedExportError
 
     def export(self) -> RawMessage:
         """Return the message for a download or an API response, with personal data masked.

@@ -12,11 +12,12 @@ import msgspec
 from brokers.messages.archive.contents import read_content
 from brokers.messages.archive.storage import iter_loaded_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
-from brokers.messages.content.reading import iter_with_reader, load_content_reader
+from brokers.messages.content.reading import MASK, ContentReader, iter_with_reader
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, ScanIndex
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.store import ScanUnavailableError, StoredMessage
+from brokers.messages.scans.values import iter_texts
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
 
@@ -43,15 +44,31 @@ class ScanExport:
     def too_large(self) -> int:
         return int(self.selected.sum()) - self.count
 
-    def iter_pieces(self) -> Iterator[bytes]:
-        """Yield whole lines, masked and in queue order. Raises ScanUnavailableError."""
+    def has_masks(self, reader: ContentReader) -> bool:
+        """Return whether the export would mask a value. Raises ScanUnavailableError."""
+        if not reader.has_masking_rules:
+            return False
+        # The search text is masked, and covers all but the largest messages.
+        candidates = self.index.records["is_cut"].astype(bool)
+        for rows, texts in iter_texts(self.scan, self.index, self._exported):
+            candidates[rows] |= [MASK in text for text in texts]
+        messages = iter_messages(self.scan, self.index, self.index.list_rows(candidates & self._exported))
+        return any(reader.read(_load_whole_message(message)).masked_value_count for message in messages)
+
+    def iter_pieces(self, reader: ContentReader, *, allow_masks: bool) -> Iterator[bytes]:
+        """Yield whole lines in queue order. Raises ScanUnavailableError or MaskedExportError."""
         messages, piece = iter_messages(self.scan, self.index, self.index.list_rows(self._exported)), bytearray()
-        for message, reader in iter_with_reader(messages, load_content_reader(self.scan.queue)):
+        for message, current in iter_with_reader(messages, reader):
             raw = _load_whole_message(message)
+            content = current.read(raw)
+            if not allow_masks:
+                content.require_no_masks()
             try:
-                fields = message_to_json(reader.read(raw).export())
+                fields = message_to_json(content.export())
             except CodecError:
-                fields = message_to_json(reader.read(RawMessage(raw.exchange, raw.routing_key, body=raw.body)).export())
+                fields = message_to_json(
+                    current.read(RawMessage(raw.exchange, raw.routing_key, body=raw.body)).export()
+                )
                 fields["remark"] = "The message properties can't be read."
             piece += msgspec.json.encode(fields) + b"\n"
             if len(piece) >= _PIECE_BYTES:

@@ -122,14 +122,20 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
         reading.add_argument("--offset", default="", help="stream offset to start at: first, last, a number or a time")
     tail = verbs.add_parser("tail", help="print copies of messages as they are published")
     _add_tail_arguments(tail)
-    for reading in (peek, export, tail):
+    copies = verbs.add_parser("copies", help="print, move or delete a queue's safety copies")
+    for exporting in (export, copies):
+        exporting.add_argument(
+            "--masked",
+            action="store_true",
+            help="print a masked copy instead of failing if a message has masked values",
+        )
+    for reading in (peek, export, tail, copies):
         reading.add_argument(
             "--reveal",
             default="",
             metavar="REASON",
             help="print masked values, and record the reason in the audit log",
         )
-    copies = verbs.add_parser("copies", help="print, move or delete a queue's safety copies")
     _add_object_name_arguments(copies, "queue")
     copies.add_argument("--replay", type=build_int_type(), metavar="ID", help="only the copies that this replay kept")
     action = copies.add_mutually_exclusive_group()

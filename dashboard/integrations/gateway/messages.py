@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -23,9 +24,16 @@ def serialize_peeked_messages(
 
     Sensitive values are masked before each body is truncated to `truncate` bytes. `encoding` is "auto" or "base64".
     """
-    ready = peek.facts.ready or len(peek.messages)
-    exported = (replace(found, raw=reader.read(found.raw).export()) for found in peek.messages)
-    return [_serialize_message(found, max(0, ready - found.position), encoding, truncate) for found in exported]
+    exported = [replace(found, raw=reader.read(found.raw).export()) for found in peek.messages]
+    return serialize_messages(exported, peek.facts.ready or 0, encoding, truncate)
+
+
+def serialize_messages(
+    messages: Sequence[PeekedMessage], ready: int, encoding: str, truncate: int | None
+) -> list[dict[str, Any]]:
+    """Serialize messages as they are. `ready` is the queue's length before they were read."""
+    ready = max(ready, len(messages))
+    return [_serialize_message(found, ready - found.position, encoding, truncate) for found in messages]
 
 
 def _serialize_message(message: PeekedMessage, left: int, encoding: str, truncate: int | None) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.http.multipartparser import MultiPartParserError
 
 from brokers.core.text_encoding import FileError, decode_text, parse_json
-from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER
+from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER, ContentReader
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.management.client import Management
@@ -28,10 +28,11 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.integrations.gateway import actions as acting
 from dashboard.integrations.gateway.broker_reads import SHARED, check_credentials_after_401
+from dashboard.integrations.gateway.consuming import REVEAL_HEADER, consume_messages
 from dashboard.integrations.gateway.direct_connections import replace_node_name_with_alias
 from dashboard.integrations.gateway.imports import keep_omitted_passwords, refuse_invalid_arguments
 from dashboard.integrations.gateway.losses import WriteRequest, refuse_side_effect_losses
-from dashboard.integrations.gateway.messages import serialize_peeked_messages
+from dashboard.integrations.gateway.messages import serialize_messages, serialize_peeked_messages
 from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_locked_out
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
 from dashboard.integrations.gateway.routes import Route, RouteRequirement
@@ -42,11 +43,7 @@ from dashboard.operations.actions.monitoring_access import grant_monitoring_acce
 _UNLIMITED: Final = 999_999_999
 _NUMBER: Final = re.compile(r"[+-]?\d+(\.\d+)?(e[+-]\d+)?")
 _REQUEUES: Final = frozenset({"ack_requeue_true", "reject_requeue_true"})
-_REVEAL_HEADER: Final = "Warren-Reveal-Reason"
-_CONSUMES_MASKED: Final = (
-    "Nothing was read. This request removes messages from the queue, so their masked values would be lost. "
-    f"Use ack_requeue_true, or send a {_REVEAL_HEADER} header if you have the permission to reveal masked data."
-)
+_CONSUMES: Final = frozenset({"ack_requeue_false", "reject_requeue_false"})
 _HOW_TO_UPLOAD = "Upload the definitions in the form field `file`: curl -F file=@definitions.json"
 
 
@@ -75,10 +72,8 @@ class WriteHandler:
         if route.action == "definitions.import" and self.request.content_type == "multipart/form-data":
             body = read_uploaded_json_file(self.request, body)
         fields = parse_json_body(body, required=self.request.method != "DELETE")
-        if route.action == "messages.get" and (
-            peeked := self._handle_get_messages_request(vhost, names["name"], fields)
-        ):
-            return peeked
+        if route.action == "messages.get" and (got := self._handle_get_messages_request(route, names, fields)):
+            return got
         if route.action == "messages.publish" and _has_masked_message_header(fields):
             raise ActionRefusedError(MASKED_EXPORT)
         created: list[str] = []
@@ -121,20 +116,21 @@ class WriteHandler:
         if not self.allows_message_loss:
             refuse_side_effect_losses(self.actor, self.broker, request)
 
-    def _handle_get_messages_request(self, vhost: str, queue: str, fields: Mapping[str, Any]) -> HttpResponse | None:
+    def _handle_get_messages_request(
+        self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]
+    ) -> HttpResponse | None:
         """Handle the management API's "get messages" request.
 
-        If the client wants the messages requeued, Warren peeks at them itself and returns the response. If the client
-        wants to consume them, return None, which tells the caller to forward the request to the broker.
+        Return None if the caller can forward it to the broker, because it consumes messages and nothing is masked.
         """
+        vhost, queue = names["vhost"], names["name"]
         count = _parse_count(fields)
-        reason = self.request.headers.get(_REVEAL_HEADER, "")
+        reason = self.request.headers.get(REVEAL_HEADER, "")
         reader = get_masked_or_unmasked_content_reader(self.actor, self.broker, vhost, queue, reason, messages=count)
         if str(fields.get("ackmode")) in _REQUEUES:
             allow_policy = _parse_allow_policy(fields)
             peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count, allow_policy=allow_policy)
-            encoding, truncate = str(fields.get("encoding", "auto")), _parse_limit(fields.get("truncate"))
-            response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
+            response = build_json_response(serialize_peeked_messages(peeked, reader, *_parse_format(fields)))
             collected = describe_collected(self.broker.pk, vhost, queue, PEEK_ADVICE)
             archived = (
                 f"Moved to Warren's archive, at their delivery limit: {peeked.archived}." if peeked.archived else ""
@@ -143,9 +139,28 @@ class WriteHandler:
                 # RabbitMQ's response format has no place for this.
                 response["Warren-Warning"] = warning.replace("’", "'")
             return response
-        if reader.has_masking_rules:
-            raise ActionRefusedError(_CONSUMES_MASKED)
-        return None
+        return self._consume_messages(route, names, fields, reader) if reader.has_masking_rules else None
+
+    def _consume_messages(
+        self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any], reader: ContentReader
+    ) -> HttpResponse:
+        vhost, mode = names["vhost"], str(fields.get("ackmode"))
+
+        def consume() -> BrokerResponse:
+            if mode not in _CONSUMES or _parse_limit(fields.get("count")) is None:
+                modes = ", ".join(sorted(_CONSUMES | _REQUEUES))
+                raise ActionRefusedError(f"Nothing was read. Send a count, and one of these as ackmode: {modes}.")
+            self._refuse_if_harmful(WriteRequest(route.action, ["queues", vhost, names["name"], "get"], names, fields))
+            count, rejects = _parse_count(fields), mode.startswith("reject")
+            consumed = consume_messages(self.broker, vhost, names["name"], count, reader, rejects=rejects)
+            body = msgspec.json.encode(serialize_messages(*consumed, *_parse_format(fields)))
+            return BrokerResponse(HTTPStatus.OK, body, "application/json", seconds=0, wire_bytes=len(body), url="")
+
+        try:
+            answer = acting.send_and_audit_broker_request(self.actor, self.broker, route, vhost, names, fields, consume)
+        finally:
+            SHARED.invalidate()
+        return convert_to_django_response(answer)
 
     def _send_to_broker(self, segments: list[str], body: bytes) -> BrokerResponse:
         request, client = self.request, get_http_clients_or_raise(self.broker).acting
@@ -192,6 +207,11 @@ def _parse_allow_policy(fields: Mapping[str, Any]) -> bool | None:
     if value is None or isinstance(value, bool):
         return value
     raise ActionRefusedError("Nothing was read: allow_policy must be true or false, without quotes.")
+
+
+def _parse_format(fields: Mapping[str, Any]) -> tuple[str, int | None]:
+    """Return the encoding of the bodies, and the size at which to truncate them."""
+    return str(fields.get("encoding", "auto")), _parse_limit(fields.get("truncate"))
 
 
 def _parse_count(fields: Mapping[str, Any]) -> int:

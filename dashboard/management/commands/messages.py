@@ -15,7 +15,8 @@ from django.core.management.base import CommandError
 from brokers.core.text_encoding import FileError
 from brokers.messages.archive.safety_copies import describe_new_copies, get_queue_copies
 from brokers.messages.content.decoding.body import BodyForm
-from brokers.messages.content.reading import Content, iter_with_reader, load_content_reader
+from brokers.messages.content.reading import Content, iter_with_reader
+from brokers.messages.errors import MaskedExportError
 from brokers.messages.files.export import to_peeked_message
 from brokers.messages.files.spool import Spool
 from brokers.messages.peek.planning import PeekMethod
@@ -59,11 +60,14 @@ class Command(LocalFlowCommand):
             return _publish_messages_from_stdin(target, Consent(expected_messages=options.expected_messages))
         if options.verb == "tail":
             return _tail_messages(broker, options)
-        if options.verb == "copies":
-            _run_copies_verb(broker, options)
-            return 0
-        with Spool() as spool:
-            return print_messages(_LocalTransport(broker, spool), options)
+        try:
+            if options.verb == "copies":
+                _run_copies_verb(broker, options)
+                return 0
+            with Spool() as spool:
+                return print_messages(_LocalTransport(broker, spool), options)
+        except MaskedExportError as error:
+            raise CommandError(f"{error.detail} Use --reveal REASON, or --masked for a masked copy.") from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +86,8 @@ class _LocalTransport:
         reader = get_masked_or_unmasked_content_reader(
             actor, *queue, options.reveal, messages=None if count == ALL_MESSAGES else count
         )
+        is_peek = options.verb != "export"
+        allow_masks = is_peek or options.masked
         try:
             report = acting.export_queue_messages(
                 actor,
@@ -92,6 +98,7 @@ class _LocalTransport:
                 archive_if_needed=options.take,
                 archive=options.archive,
                 allow_policy=options.allow_policy,
+                allow_masks=allow_masks or not reader.has_masking_rules,
             )
         except ActionRefusedError as error:
             cause = error.__cause__
@@ -100,9 +107,8 @@ class _LocalTransport:
             can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.ARCHIVE
             hint = " Use --take to archive the messages." if can_archive else ""
             raise CommandError(f"{error}{hint}") from error
-        is_peek = options.verb != "export"
         messages = (
-            _convert_message(one, current.read(one.raw), is_peek=is_peek)
+            _convert_message(one, current.read(one.raw), is_peek=is_peek, allow_masks=allow_masks)
             for one, current in iter_with_reader(self.spool, reader)
         )
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
@@ -116,7 +122,9 @@ class _LocalTransport:
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)
 
 
-def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool) -> ReadMessage:
+def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool, allow_masks: bool) -> ReadMessage:
+    if not allow_masks:
+        content.require_no_masks()
     try:
         exported = message_to_json(content.export())
     except CodecError as error:
@@ -150,10 +158,12 @@ def _run_copies_verb(broker: Broker, options: Namespace) -> None:
     filters = {} if options.replay is None else {"job__pk": options.replay}
     if not options.move and options.delete is None:
         rows = archive.open_safety_copies(actor, broker, options.vhost, options.queue).filter(**filters)
-        copies = iter_with_reader(rows.iterator(chunk_size=50), load_content_reader(options.queue))
-        for position, (row, reader) in enumerate(copies, 1):
+        first = get_masked_or_unmasked_content_reader(actor, broker, options.vhost, options.queue, options.reveal)
+        for position, (row, reader) in enumerate(iter_with_reader(rows.iterator(chunk_size=50), first), 1):
             message = to_peeked_message(position, row)
-            exported = _convert_message(message, reader.read(message.raw), is_peek=False).exported
+            exported = _convert_message(
+                message, reader.read(message.raw), is_peek=False, allow_masks=options.masked
+            ).exported
             print_json({"id": row.pk, "replay_id": row.job_id, "note": row.note} | exported, indent=None)
         return
     ids = get_queue_copies(broker, options.vhost, options.queue).filter(**filters).values_list("pk", flat=True)

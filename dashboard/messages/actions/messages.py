@@ -105,8 +105,9 @@ def scan_messages(
 def archive_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> ArchiveResult:
-    """Move a queue's first messages to the archive. Requires the peek permission."""
-    with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
+    """Move a queue's first messages to the archive. Requires the peek and replay permissions."""
+    permission = _get_archive_permission(actor, broker, vhost)
+    with _audit_message_action(actor, "take", permission, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         archived = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
         done.detail = (
@@ -127,14 +128,18 @@ def export_queue_messages(
     archive_if_needed: bool = False,
     archive: bool = False,
     allow_policy: bool | None = None,
+    allow_masks: bool = False,
 ) -> ExportReport:
     """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
 
     Exported messages are normally requeued. With `archive_if_needed`, those that can't be requeued are moved to
-    Warren's archive instead. If `archive` is true, all of them are.
+    Warren's archive instead. If `archive` is true, all of them are. Both also require the replay permission.
+
+    Raises MaskedExportError if a message has masked values, unless `allow_masks` is true.
     """
+    permission = _get_archive_permission(actor, broker, vhost) if archive_if_needed or archive else Permission.PEEK
     with _audit_message_action(
-        actor, "export", Permission.PEEK, broker, vhost, queue, take=archive_if_needed or None, archive=archive or None
+        actor, "export", permission, broker, vhost, queue, take=archive_if_needed or None, archive=archive or None
     ) as done:
         if archive_if_needed or archive:
             check_no_active_replay(broker, vhost, queue)
@@ -148,6 +153,7 @@ def export_queue_messages(
             offset=offset,
             archive_if_needed=archive_if_needed,
             archive=archive,
+            allow_masks=allow_masks,
             allow_policy=allow_policy,
         )
         counts = _describe_read_and_archived_counts(report.read, report.archived)
@@ -231,6 +237,12 @@ def _audit_message_action(
             yield done
         except (ArchiveFullError, PeekRefusedError, QueueBusyError) as error:
             raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
+
+
+def _get_archive_permission(actor: Actor, broker: Broker, vhost: str) -> Permission:
+    """Return the permission to check. Archiving shows messages like a peek, and removes them like a replay."""
+    may_peek = actor.rights.has_permission(Permission.PEEK, broker.pk, vhost)
+    return Permission.REPLAY if may_peek else Permission.PEEK
 
 
 def _describe_partial_publish_results(counts: Counter[PublishStatus]) -> str:

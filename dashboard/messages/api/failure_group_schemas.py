@@ -13,7 +13,7 @@ from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.quantities import Count
 from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
-from dashboard.messages.api.message_schemas import ALLOW_READ_POLICY, ContentDetails, Message
+from dashboard.messages.api.message_schemas import ALLOW_READ_POLICY, ContentDetails, Message, RevealQuery
 from dashboard.messages.queries.group_history import HistoryEntry
 from dashboard.messages.queries.group_list import DeadLetterGroupRow, Sort
 from dashboard.messages.queries.selected import MAX_SEARCH
@@ -202,6 +202,12 @@ class ScanFilters(ArchiveQuery):
     def to_selection(self) -> Selection:
         groups, variants = ((one,) if one else () for one in (self.group, self.variant))
         return Selection(groups, (), self.text, self.field, (self.value,), self.came_back, variants, self.q.strip())
+
+
+class ScanExportQuery(ScanFilters, RevealQuery):
+    """Filters for scanned messages, and what to do with masked values."""
+
+    masked: bool = Field(default=False, description="Export a masked copy, whose masked messages can't be published.")
 
 
 class ScanMessagesQuery(PageQuery, ScanFilters):

@@ -17,6 +17,7 @@ from pydantic import Field
 from brokers.core import clock
 from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
+from brokers.messages.errors import MaskedExportError
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
 from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.planning import CrashProtection
@@ -203,16 +204,23 @@ def count_field_values(
     openapi_extra={"responses": {200: _JSON_LINES}},
 )
 def export_scanned_messages(
-    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanFilters]
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanExportQuery]
 ) -> StreamingHttpResponse:
-    """Download the matching messages as JSON Lines, with sensitive values masked. Requires the permission to peek.
+    """Download the matching messages as JSON Lines. Requires the permission to peek.
+
+    If a message has masked values, the response is 409, unless you set `reveal` or `masked`.
 
     The `Warren-Messages` header has the number of lines. `Warren-Messages-Too-Large` counts the messages that are left
     out because a queue's scan stores only the first 2 MiB of a body.
     """
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         selected = select_messages(scan, query.to_selection())
-    return stream_messages(request, get_api_actor(request), [ScanExport(scan, selected.index, selected.mask)])
+        exports = [ScanExport(scan, selected.index, selected.mask)]
+        try:
+            actor = get_api_actor(request)
+            return stream_messages(request, actor, exports, reveal=query.reveal, allow_masks=query.masked)
+        except MaskedExportError as error:
+            raise ProblemError(409, f"{error.detail} Add reveal=REASON, or masked=true for a masked copy.") from error
 
 
 @router.get(

@@ -7,38 +7,55 @@ from collections.abc import Iterator, Sequence
 import msgspec
 from django.http import HttpRequest, StreamingHttpResponse
 
+from brokers.messages.errors import MaskedExportError
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.store import ScanUnavailableError
-from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
+from dashboard.accounts.api.streaming import BrokenOffError, build_download_response
 from dashboard.accounts.audit import Actor
+from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.actions.scans import record_export_in_audit_log
+from dashboard.messages.api.cross_site import reject_cross_site_request
 
 # Client generators don't support application/x-ndjson.
 MEDIA_TYPES = {"application/x-ndjson": "One JSON object per line.", "text/plain": "The same lines."}
 
 
-def stream_messages(request: HttpRequest, actor: Actor, exports: Sequence[ScanExport]) -> StreamingHttpResponse:
-    """Return the download. Raises ProblemError if too many are running."""
-    get_abort_reason = build_abort_checker(request, actor.rights, remedy="Export fewer messages at a time.")
+def stream_messages(
+    request: HttpRequest, actor: Actor, exports: Sequence[ScanExport], *, reveal: str, allow_masks: bool
+) -> StreamingHttpResponse:
+    """Return the download. `reveal` is the reason to export masked values, if any.
+
+    Raises MaskedExportError, ScanUnavailableError, the errors of a reveal, or ProblemError if too many downloads run.
+    """
+    if reveal:
+        reject_cross_site_request(request)
+    parts = []
+    for export in (export for export in exports if export.count):
+        scan = export.scan
+        place = scan.broker, scan.vhost, scan.queue
+        reader = get_masked_or_unmasked_content_reader(actor, *place, reveal, messages=export.count)
+        if not allow_masks and export.has_masks(reader):
+            raise MaskedExportError
+        parts.append((export, reader))
 
     def iter_pieces() -> Iterator[bytes]:
-        reason = ""
         try:
-            for piece in (piece for export in exports for piece in export.iter_pieces()):
-                if reason := get_abort_reason():
-                    break
-                yield piece
-        except ScanUnavailableError as error:
-            reason = error.detail
-        if reason:
-            yield msgspec.json.encode({"error": reason})
-            raise BrokenOffError
+            for export, reader in parts:
+                yield from export.iter_pieces(reader, allow_masks=allow_masks)
+        except (ScanUnavailableError, MaskedExportError) as error:
+            yield _encode_error(error.detail)
+            raise BrokenOffError from error
 
     media_type = request.get_preferred_type(list(MEDIA_TYPES)) or "application/x-ndjson"
-    response = build_download_response(request, actor.rights, iter_pieces(), media_type, "messages.jsonl")
+    response = build_download_response(
+        request, actor.rights, iter_pieces(), media_type, "messages.jsonl", encode_error=_encode_error
+    )
     response["Warren-Messages"] = sum(export.count for export in exports)
     response["Warren-Messages-Too-Large"] = sum(export.too_large for export in exports)
-    for export in exports:
-        if export.count:
-            record_export_in_audit_log(actor, export.scan, export.count)
+    for export, _ in parts:
+        record_export_in_audit_log(actor, export.scan, export.count)
     return response
+
+
+def _encode_error(detail: str) -> bytes:
+    return msgspec.json.encode({"error": detail})

@@ -118,7 +118,7 @@ def preview_peek(
 def archive_queue_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.Take
 ) -> shapes.Taken:
-    """Move the first messages of a queue to Warren's archive. Requires the permission to peek.
+    """Move the first messages of a queue to Warren's archive. Requires the permissions to peek and to replay.
 
     The messages are acknowledged only after they have been stored.
     """

@@ -159,6 +159,16 @@ class RevealForm(Form):
     )
 
 
+class ExportRevealForm(Form):
+    reveal = Text(
+        "Reason",
+        example="Support ticket 4821",
+        max_length=MAX_REASON,
+        attrs=PROSE,
+        help_text="Required to download the original values. The audit log records your name and reason.",
+    )
+
+
 class LedgerRevealForm(RevealForm):
     message_id = Text(
         "Message ID", max_length=255, help_text="Enter the complete ID, or leave empty to list the messages."

@@ -69,6 +69,10 @@ class PeekNotice:
         """Whether peeking is enabled and the queue is not known to be empty."""
         return not self.why_no_peek and self.ready != 0
 
+    def without_archiving(self, missing: str) -> PeekNotice:
+        """Disable the Archive button if `missing`, the error for a missing replay permission, is not empty."""
+        return replace(self, why_no_archive=self.why_no_archive or missing)
+
     @property
     def is_safe(self) -> bool:
         """Whether a peek can start immediately, without warning the user first."""

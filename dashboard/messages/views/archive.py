@@ -36,7 +36,7 @@ from dashboard.common.confirmations.views import (
 )
 from dashboard.common.failures import convert_broker_errors
 from dashboard.core.ids import parse_whole_number
-from dashboard.core.responses import build_download_response, sanitize_local_path
+from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import archive
 from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_authorization import authorize_replay
@@ -45,10 +45,10 @@ from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scan_selections import build_reference
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.archive_rows import ArchiveListing
-from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.replays.undo import build_undo_notice
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.amqp10 import require_amqp10_consent
+from dashboard.messages.views.message_export import download_one_message
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
 
@@ -79,8 +79,8 @@ def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResp
     rights = get_request_rights(request)
     row = get_object_or_404(get_messages_with_content().select_related("broker"), pk=archive_id)
     require_permission(rights, Permission.PEEK, row.broker, row.vhost)
-    exported = load_content_reader(row.queue).read(read_content(row)).export()
-    return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
+    content = load_content_reader(row.queue).read(read_content(row))
+    return download_one_message(request, content, row.pk, get_archive_url(row.broker_id, row.vhost, row.queue))
 
 
 @require_http_methods(["GET", "POST"])

@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from http import HTTPStatus
 
-from django.http import HttpRequest, HttpResponseBase
+from django.http import HttpRequest, HttpResponse, HttpResponseBase
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.messages.content.reading import load_content_reader
+from brokers.messages.content.reading import Content, load_content_reader
+from brokers.messages.errors import MaskedExportError
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.store import ScanUnavailableError
-from dashboard.accounts.audit import get_request_actor
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.accounts.rights import get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.core.api.errors import ProblemError
+from dashboard.core.responses import build_download_response
 from dashboard.messages.api.message_export import stream_messages
+from dashboard.messages.forms.content import ExportRevealForm
+from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.selected import find_selected_messages, read_param
 from dashboard.messages.views.selection_actions import render_action_error
 
@@ -39,19 +44,44 @@ def render_export(
     request: HttpRequest, exports: Sequence[ScanExport], facts: Sequence[tuple[str, str]], back_url: str
 ) -> HttpResponseBase:
     """Return the dialog, or the file if the URL has the `download` parameter."""
-    if "download" in request.GET:
-        try:
-            return stream_messages(request, get_request_actor(request), exports)
-        except ProblemError:
-            return render_action_error(request, "Export", "Too many downloads are running. Try again later.", back_url)
+    actor = get_request_actor(request)
+    try:
+        if "download" in request.GET:
+            reveal = read_param(request.GET, "reveal")
+            return stream_messages(request, actor, exports, reveal=reveal, allow_masks="masked" in request.GET)
+        has_masks = any(export.has_masks(load_content_reader(export.scan.queue)) for export in exports)
+    except MaskedExportError as error:
+        return _render_failure(request, f"{error.detail} Enter a reason, or download a masked copy.", back_url)
+    except (ProblemError, ScanUnavailableError) as error:
+        return _render_failure(request, error.detail, back_url)
+    except ActionRefusedError as error:
+        return _render_failure(request, str(error), back_url)
+    scans = [export.scan for export in exports if export.count]
     context = {
         "count": sum(export.count for export in exports),
         "too_large": sum(export.too_large for export in exports),
-        "is_masked": load_content_reader().has_masking_rules,
+        "has_masks": has_masks,
+        "may_reveal": all(actor.rights.has_permission(Permission.REVEAL, one.broker_id, one.vhost) for one in scans),
+        "reveal_form": ExportRevealForm(),
+        "hidden": [(name, value) for name, values in request.GET.lists() for value in values],
         "facts": facts,
         "back_url": back_url,
     }
     return render(request, "messages/export.html", context)
+
+
+def download_one_message(request: HttpRequest, content: Content, number: int, back_url: str) -> HttpResponse:
+    """Return a message as a file. If it has masked values, the URL must have the `masked` parameter."""
+    if content.masked_value_count and "masked" not in request.GET:
+        return _render_failure(request, "This message has masked values. Reload the page for a masked copy.", back_url)
+    data = encode_message_as_json(content.export())
+    return build_download_response(data, "application/json", f"message-{number}.json")
+
+
+def _render_failure(request: HttpRequest, problem: str, back_url: str) -> HttpResponse:
+    response = render_action_error(request, "Export", problem, back_url)
+    response.status_code = HTTPStatus.CONFLICT
+    return response
 
 
 urlpatterns: list[URLPattern] = [

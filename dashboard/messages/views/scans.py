@@ -304,7 +304,10 @@ def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQu
     can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
     missing = "" if can_peek else describe_missing_permission(rights, Permission.PEEK, broker, queue.vhost)
     sees_all = queue.facts.sees_all_vhosts
-    return fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
+    notice = fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
+    if rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
+        return notice
+    return notice.without_archiving(describe_missing_permission(rights, Permission.REPLAY, broker, queue.vhost))
 
 
 def _find_changes_since_scan(queue: VisibleQueue, status: ScanStatus) -> dict[str, int | None]:

@@ -37,7 +37,7 @@ from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.contract import NO_CONSENT
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.core.responses import build_download_response, redirect_with_full_page_load
+from dashboard.core.responses import redirect_with_full_page_load
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.replay_authorization import authorize_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
@@ -45,7 +45,6 @@ from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.collected import count_collected
-from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.messages_page import SHOWN, MessagesPage, build_peek_page
 from dashboard.messages.queries.peek_callout import (
     MOST,
@@ -56,6 +55,7 @@ from dashboard.messages.queries.peek_callout import (
     parse_peek_count,
 )
 from dashboard.messages.views.amqp10 import require_amqp10_consent
+from dashboard.messages.views.message_export import download_one_message
 from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queues.views.header import build_header_context
 
@@ -130,8 +130,8 @@ def download_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     except (ActionRefusedError, ScanUnavailableError) as error:
         messages.warning(request, str(error))
         return redirect(_build_current_page_url(request, broker, queue))
-    exported = load_content_reader(queue.name).read(message).export()
-    return build_download_response(encode_message_as_json(exported), "application/json", f"message-{count}.json")
+    content = load_content_reader(queue.name).read(message)
+    return download_one_message(request, content, count, _build_current_page_url(request, broker, queue))
 
 
 def _find_untruncated_message(
@@ -172,7 +172,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
         )
     require_amqp10_consent(request, broker.pk, queue.vhost, queue.name)
     actor = get_request_actor(request)
-    if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
+    if count > _ARCHIVE_AT_ONCE:
         check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
         job = start_audited_replay(authorize_replay(actor, broker, archive, "start"), archive, NO_CONSENT)
@@ -215,7 +215,7 @@ def _render_messages_tab(
     context = {
         "broker": broker,
         "queue": queue,
-        "plan": plan,
+        "plan": plan.without_archiving(replay_off),
         "read": read,
         "found": found,
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),

@@ -28,7 +28,7 @@ async function download(url, signal, onProgress) {
 }
 
 document.addEventListener("click", async (event) => {
-  const link = event.target.closest("a[data-export]");
+  const link = event.target.closest("[data-export]");
   if (!link) return;
   event.preventDefault();
   if (link.ariaBusy) return;
@@ -37,7 +37,8 @@ document.addEventListener("click", async (event) => {
   const canceler = new AbortController();
   dialog?.addEventListener("close", () => canceler.abort());
   link.ariaBusy = "true";
-  const error = await download(link.href, canceler.signal, (value, max) => {
+  const url = link.href ?? `${link.form.action}?${new URLSearchParams(new FormData(link.form))}`;
+  const error = await download(url, canceler.signal, (value, max) => {
     Object.assign(bar, { max, value, hidden: false });
     text.textContent = `Exported ${format(value)} of ${format(max)}`;
   }).catch(() => INTERRUPTED);

@@ -172,6 +172,20 @@ def test_tools_can_group_failed_messages_and_list_replays(
     shop.close()
 
 
+def test_read_only_token_gets_no_password_or_card_number(
+    assistant: Assistant, any_broker: TestBroker, vhost: str
+) -> None:
+    register_test_broker(any_broker, "shop")
+    shop = Shop(any_broker, vhost)
+    order = {"order": 7, "password": "hunter2-secret", "payment": {"number": "4111111111111111"}}
+    shop.channel.basic_publish("", "work", json.dumps(order).encode())
+    shop.close()
+    said = assistant.ask("failed_messages", broker="shop", vhost=vhost, queue="work")
+    assert '"order"' in said
+    assert "hunter2" not in said
+    assert "4111111111111111" not in said
+
+
 def test_route_tool_predicts_routing_without_publishing(
     assistant: Assistant, any_broker: TestBroker, vhost: str
 ) -> None:

@@ -187,7 +187,7 @@ def test_secret_appears_nowhere(
     peeked = call("GET", f"{queue_api}/messages").json()["messages"]
     for one in peeked:
         chosen = {"letter": f"{one['position']}-{one['digest']}"}
-        seen[f"download {chosen}"] = client.post(f"{base}/dead-letters/letter?{planted}", chosen).text
+        seen[f"download {chosen}"] = client.post(f"{base}/dead-letters/letter?{planted}&masked=1", chosen).text
         seen[f"edit {chosen}"] = client.get(f"{base}/dead-letters/edit?{planted}&digest={one['digest']}").text
     archived = [f"{base}/inbox/{item['id']}" for item in call("GET", archive_api).json()["items"]]
     scans = (f"{queue_api}/scan", f"{queue_api}/scan/messages", "/failure-groups")
@@ -204,7 +204,7 @@ def test_secret_appears_nowhere(
     seen["MCP peek"] = tools.failed_messages(here.name, vhost, "dead")
     seen["MCP replay"] = write_tools.replay_messages(here.name, vhost, "dead")
     output = io.StringIO()
-    call_command("messages", "export", here.name, vhost, "dead", stdout=output, stderr=io.StringIO())
+    call_command("messages", "export", here.name, vhost, "dead", "--masked", stdout=output, stderr=io.StringIO())
     seen["command"] = output.getvalue()
     assert all(MASK in seen[name] for name in ("peek", "gateway auto", "MCP peek", "command", archive_api, *scans[1:]))
 
@@ -316,7 +316,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
     assert "Reveal…" not in Page.open(signed_in(limited), pages[1].address).links
     assert call("GET", f"{peek}&reveal=Curious").status_code == 403
     assert call("POST", gateway, consume, **reason).status_code == 403
-    assert "Nothing was read" in call("POST", gateway, consume).text
+    assert "Nothing was removed" in call("POST", gateway, consume).text
 
     masked = call("GET", peek).json()["messages"]
     assert masked[1]["decoded"] == {"format": "Protobuf (shop.Order)", "value": {"id": 7, "customer": {"name": MASK}}}

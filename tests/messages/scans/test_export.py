@@ -11,6 +11,7 @@ from django.core.management import call_command
 from brokers.messages.archive import archiving
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.models import MaskingRule
+from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.accounts.models import AuditEntry
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.scans import scan_queue
@@ -48,14 +49,26 @@ def test_new_masking_rule_applies_to_the_next_batch(here, vhost, shop, admin, mo
 
     if is_command:
         monkeypatch.setattr(sys.stdout, "write", receive)
-        call_command("messages", "export", here.name, vhost, "dead")
+        call_command("messages", "export", here.name, vhost, "dead", "--masked")
     else:
         scan_queue(here, vhost)
-        for piece in admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export"):
+        for piece in admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export?masked=true"):
             receive(piece.decode())
     is_unmasked = ["secret-" in line for line in "".join(pieces).splitlines()]
     assert is_unmasked[0]
     assert is_unmasked[500:] == [False] * 600
+
+
+@pytest.mark.gate
+def test_rule_that_is_added_during_an_export_aborts_it(here, vhost, shop, admin):
+    for number in range(1100):
+        shop.channel.basic_publish("", "dead", json.dumps({"pin": number, "pad": "x" * 1000}))
+    scan_queue(here, vhost)
+    pieces = iter(admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export"))
+    next(pieces)
+    MaskingRule.objects.create(kind="field", pattern="pin")
+    with pytest.raises(BrokenOffError):
+        list(pieces)
 
 
 @pytest.mark.slow

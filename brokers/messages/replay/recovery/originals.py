@@ -32,7 +32,7 @@ class OriginalFinder:
 
     def find_messages(self, batch: LedgerBatch, digests: set[bytes]) -> dict[bytes, RawMessage]:
         """Return some of a batch's messages by digest. Those that are gone or can't be read are left out."""
-        found = {}
+        found: dict[bytes, RawMessage] = {}
         for segment_id in self._list_undo_segments(batch):
             if digests <= found.keys():
                 break
