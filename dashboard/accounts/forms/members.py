@@ -164,7 +164,7 @@ class PermissionsForm(forms.Form):
 
     MEANINGS: ClassVar[dict[Permission, str]] = {
         Permission.PEEK: "The member can read, search and export message bodies and headers.",
-        Permission.REPLAY: "The member can replay, move and publish messages.",
+        Permission.REPLAY: "The member can replay, move, archive and publish messages.",
         Permission.PURGE: "The member can purge queues and delete dead-lettered messages.",
         Permission.CLOSE: (
             "The member can close client connections. Closing a connection requeues its unacked messages."

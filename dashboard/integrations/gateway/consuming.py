@@ -81,7 +81,7 @@ def _requeue(actor: Actor, broker: Broker, vhost: str, queue: str, channel: Chan
 
 
 def _close_when_settled(channel: Channel, queue_type: str, count: int) -> None:
-    """Closing requeues the messages whose acks a quorum queue's channel is still holding back. No reply reports them."""
+    """Wait for the acks that the channel holds back, which closing would drop. No reply reports them."""
     if queue_type == "quorum" and count > _SETTLED_AT_ONCE:
         # Any synchronous call ensures that RabbitMQ has received the acks.
         channel.set_prefetch(0)
