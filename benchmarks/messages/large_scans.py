@@ -109,7 +109,9 @@ class _User:
         self._time_page("Largest group", group)
         self._time_page("Group by a unique field", f"{group}&by=body.order_id")
         with self._step("Export"):
-            response = self._api.get(f"{self._server.url}/api/v1{self._queues}/dead/scan/export?{flag}", stream=True)
+            response = self._api.get(
+                f"{self._server.url}/api/v1{self._queues}/dead/scan/export?masked=true&{flag}", stream=True
+            )
             assert sum(piece.count(b"\n") for piece in response.iter_content(1 << 20)) == scan["queue_depth"]
         [found] = self._call("GET", f"/messages/search?q={_NEWEST}")["items"]
         source = {"broker_id": 1, "vhost": self._vhost, "queue": "dead", "inbox": is_archived}

@@ -144,6 +144,7 @@ class TapPage {
     find("stop").hidden = hasEnded;
     find("pause").hidden = hasEnded && !(waiting && this.#isPaused);
     find("export").disabled = isEmpty || this.#status.searching;
+    find("export").lastChild.textContent = this.#list.hasMasks ? "Export masked copy" : "Export";
     find("list").hidden = isEmpty;
     find("empty").hidden = !isEmpty;
     find("discarding").hidden = !isSearching || hasEnded;

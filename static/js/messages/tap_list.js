@@ -38,6 +38,10 @@ export class TapList {
     return [...this.#messages.values()].filter(({ row }) => !row.hidden);
   }
 
+  get hasMasks() {
+    return this.visible.some(({ json }) => json?.includes('"x-warren-masked"'));
+  }
+
   apply({ messages, matches, oldest }) {
     for (const { number, row } of this.#messages.values()) if (number in matches) row.hidden = !matches[number];
     if (Object.keys(matches).length && !this.visible.includes(this.#opened)) this.#open(null);
