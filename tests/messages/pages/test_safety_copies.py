@@ -102,7 +102,7 @@ def test_command_prints_moves_and_deletes_copies(here: Broker, vhost: str) -> No
     job = enqueue_replay(here, vhost)
     keep_copies(here, vhost)
     keep_copies(here, vhost, job)
-    assert [line["replay_id"] for line in run()] == [None, None, job.pk, job.pk]
+    assert [line["replay_id"] for line in run("--masked")] == [None, None, job.pk, job.pk]
     with pytest.raises(CommandError, match="at most 2 were expected"):
         run("--delete", "2")
     assert run("--move", "--replay", str(job.pk)) == [{"moved": 2}]

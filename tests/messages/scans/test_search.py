@@ -171,7 +171,7 @@ def test_users_find_only_what_they_may_peek_at(here, vhost, shop, admin):
     assert [search(outsider, "order")[name] for name in ("total", "searched", "not_searched")] == [0, 0, []]
     for url in ("/dead-letters", "/dead-letters/search?q=order"):
         assert vhost not in Page.open(outsider, url).text
-    assert outsider.get("/dead-letters/search?q=order&export=1&download=1").getvalue() == b""
+    assert outsider.get("/dead-letters/search?q=order&export=1&download=1&masked=1").getvalue() == b""
     for flag in ("", "&archived=1"):
         url = build_queue_url(here, vhost).replace("/queue?", "/export?") + f"&download=1{flag}"
         assert outsider.get(url).status_code in {403, 404}
@@ -203,7 +203,7 @@ def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admi
     assert search(admin, secret)["total"] == 0
     run_scan_jobs()
     assert [search(admin, query)["total"] for query in (secret, "pin:h*", "error:hunter", "autherror")] == [0, 0, 0, 9]
-    urls = ["/dead-letters", "/dead-letters/search?q=got", "/dead-letters/search?q=got&export=1&download=1"]
+    urls = ["/dead-letters", "/dead-letters/search?q=got", "/dead-letters/search?q=got&export=1&download=1&masked=1"]
     for start in (build_queue_url(here, vhost), f"/brokers/{here.pk}/archive?vhost={vhost}&name=dead"):
         group = Page.open(admin, start).follow("AuthError")
         assert "Variants 2" in group.text
