@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from brokers.core import clock
-from brokers.messages.archive.safety_copies import store_safety_copies
-from brokers.messages.archive.storage import read_delivery_count
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.peek.planning import RequeueMethod, can_requeue_safely
+from brokers.messages.delivery_limit.requeue_copies import RequeueCopies
+from brokers.messages.peek.planning import RequeueMethod
 from brokers.messages.peek.report import PeekedMessage
 from brokers.messages.queues.counts import fetch_queue_counts
 from brokers.messages.queues.facts import fetch_queue_info, get_queue_amqp_address
@@ -18,7 +17,7 @@ from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.audit import ActionRefusedError
 
 REVEAL_HEADER: Final = "Warren-Reveal-Reason"
 _HAS_MASKS: Final = (
@@ -28,11 +27,10 @@ _HAS_MASKS: Final = (
 # A channel sends a quorum queue 32 commands, and the rest once those are committed (seen on RabbitMQ 4.3).
 _SETTLED_AT_ONCE: Final = 30
 _SETTLE_S: Final = 1.0
-_AT_LIMIT: Final = "A gateway `get` requeued this message at its delivery limit, so RabbitMQ may have dropped it."
 
 
 def consume_messages(
-    actor: Actor, broker: Broker, vhost: str, queue: str, count: int, reader: ContentReader, *, rejects: bool
+    broker: Broker, vhost: str, queue: str, count: int, reader: ContentReader, *, rejects: bool
 ) -> tuple[list[PeekedMessage], int]:
     """Remove up to `count` messages as RabbitMQ's API does. Return them, and how many were ready before.
 
@@ -49,7 +47,7 @@ def consume_messages(
         while len(deliveries) < count and (delivery := channel.get(queue.encode())):
             deliveries.append(delivery)
             if reader.read(delivery).masked_value_count:
-                _requeue(actor, broker, vhost, queue, channel, deliveries)
+                _requeue(broker, vhost, queue, channel, deliveries)
                 raise ActionRefusedError(_HAS_MASKS)
         for delivery in deliveries:
             if rejects:
@@ -64,20 +62,17 @@ def consume_messages(
     return messages, ready
 
 
-def _requeue(actor: Actor, broker: Broker, vhost: str, queue: str, channel: Channel, held: Sequence[Delivery]) -> None:
+def _requeue(broker: Broker, vhost: str, queue: str, channel: Channel, held: Sequence[Delivery]) -> None:
     info, plan = decide_read(broker, vhost, queue, len(held))
-    facts = info.facts
-    at_limit = [
-        (message, _AT_LIMIT)
-        for message in held
-        if not can_requeue_safely(
-            facts.version, facts.queue_type, facts.delivery_limit, read_delivery_count(message), RequeueMethod.CLOSE
-        )
-    ]
-    store_safety_copies(broker, vhost, queue, at_limit, actor.who)
+    copies = RequeueCopies(broker, info) if info.facts.queue_type == "quorum" else None
+    if copies:
+        copies.receive(channel, held)
+        copies.store_before_requeue()
     if plan.give_back is RequeueMethod.NACK:
         channel.requeue(held[-1].tag, multiple=True)
-    _close_when_settled(channel, facts.queue_type, len(held))
+    _close_when_settled(channel, info.facts.queue_type, len(held))
+    if copies:
+        copies.finish(is_requeued=True)
 
 
 def _close_when_settled(channel: Channel, queue_type: str, count: int) -> None:

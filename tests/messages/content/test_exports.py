@@ -13,7 +13,7 @@ from brokers.messages.archive import archiving
 from brokers.messages.archive.safety_copies import store_safety_copies
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import MASK
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.delivery_limit.requeue_copies import get_requeue_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
 from dashboard.accounts.models import AuditEntry, Permission
@@ -122,5 +122,5 @@ def test_refused_gets_lose_no_message_at_its_delivery_limit(here, vhost, shop, a
     for attempt in range(2):
         shop.wait("jobs", 1)
         assert get_through_gateway(admin, here, vhost, "jobs").status_code == 400, attempt
-    if not ArchivedMessage.objects.filter(place=Place.COPY).exists():
+    if not get_requeue_copies(here.pk, vhost, "jobs").exists():
         shop.wait("jobs", 1)

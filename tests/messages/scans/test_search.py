@@ -209,7 +209,7 @@ def test_masked_secret_is_in_no_search_variant_or_export(here, vhost, shop, admi
         assert "Variants 2" in group.text
         assert group.text.count("Group by") == 1
         urls += [f"{group.address}&by={field}" for field in ("", "error", "body.pin", "header.x-exception-message")]
-        urls += [group.links["Delete 4…"], group.links["Export 4…"] + "&download=1"]
+        urls += [group.links["Delete 4…"], group.links["Export 4…"] + "&download=1&masked=1"]
     for url in urls:
         text = admin.get(url).getvalue().decode()
         assert ("AuthError" in text, secret in text) == (True, False), url
