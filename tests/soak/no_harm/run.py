@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
+from brokers.messages.archive.safety_copies import REQUEUED
+from brokers.messages.delivery_limit.requeue_copies import PROOF_WITHIN_MS
 from tests.soak.no_harm.application import Application
 from tests.soak.no_harm.disturbances import Operator
 from tests.soak.no_harm.judge import list_differences
@@ -26,6 +28,7 @@ class Run:
         self.faults: list[str] = []
         self.disturbances = Counter[str]()
         self.lost = 0
+        self.requeue_copies = Counter[str]()
         self._scenario = scenario
         self._chance = random.Random(f"steps {scenario.seed}")
         self._control = control
@@ -35,11 +38,11 @@ class Run:
 
     def play(self) -> None:
         self._apply(Application.fail)
-        self._pass_minute()
+        self._pass_time()
         self._read("peek.dlq")
         self._use(self._warren.follow, "scan.dlq", "scan")
         self._use(self._warren.follow, "collect.dlq", "collect")
-        self._pass_minute()
+        self._pass_time()
         self._deploy_under_tap()
         before_changes = set(self._watched.fates)
         for change in self._scenario.changes:
@@ -50,13 +53,18 @@ class Run:
         self._count_messages(may_expire=before_changes)
 
     def _count_messages(self, may_expire: set[str]) -> None:
+        # A requeued message's copy stays hidden for this long, unless Warren learns its fate.
+        self._pass_time(PROOF_WITHIN_MS / 1000 + 60)
         self._apply(Application.wait_for_statistics)
         held = self._warren.list_held()
         self._apply(Application.drain)
         self.faults += list_differences(self._control.fates, self._watched.fates, held)
         survivors = (label for label, fate in self._control.fates.items() if fate)
         self.lost = sum(not self._watched.fates[label] and label not in held for label in survivors)
-        if len(held) != self._warren.reported.total():
+        for label in self._warren.list_held(REQUEUED):
+            outcome = "survived" if self._watched.fates[label] == [held[label]] else "left its queue"
+            self.requeue_copies[f"copies of a requeued message that {outcome}"] += 1
+        if self._warren.count_removed() != self._warren.reported.total():
             self.faults.append(f"Warren holds {held}, but reported {self._warren.reported}.")
         if self._scenario.is_default and (unread := _READS - set(+self._warren.reads)):
             self.faults.append(f"A default setup had no {sorted(unread)}: {self._warren.refusals}")
@@ -76,7 +84,7 @@ class Run:
             self._use(self._warren.unfollow, self._chance.choice(("scan.dlq", "collect.dlq")))
         self._apply(Application.change_policy, change)
         self._apply(Application.fail)
-        self._pass_minute()
+        self._pass_time()
 
     def _deploy_under_tap(self) -> None:
         service = self._chance.choice(SERVICES)
@@ -97,7 +105,7 @@ class Run:
         """Warren gets no time to notice these changes, and the broker's statistics get none to catch up."""
         for step in self._operator.plan_start(self._control.count_longest_dlq()):
             self._apply(*step)
-        self._pass_minute()
+        self._pass_time()
         for mode in ("scan", "collect"):
             if not self._warren.is_following(f"{mode}.dlq"):
                 self._use(self._warren.follow, f"{mode}.dlq", mode)
@@ -108,8 +116,8 @@ class Run:
                 with disturb_once(self._chance, self._disturb):
                     self._use(self._warren.scan, self._chance.choice(DLQS))
             with disturb_once(self._chance, self._disturb):
-                self._use(self._warren.work, self._chance.choice((5, 60, 600)))
-        self._pass_minute()
+                self._use(self._warren.work, self._chance.choice((5, 60, 300)))
+        self._pass_time()
 
     def _disturb(self, moment: str) -> None:
         kind, steps = self._operator.plan_disturbance(self._control.count_longest_dlq())
@@ -124,24 +132,24 @@ class Run:
     def _add_reader(self, queue: str) -> None:
         if self._chance.random() < 0.5:
             self._apply(Application.subscribe, queue)
-            self._pass_minute()
+            self._pass_time()
             self._read(queue)
             self._apply(Application.unsubscribe, queue)
         else:
             self._apply(Application.fail)
             self._apply(Application.drain, queue)
-            self._pass_minute()
+            self._pass_time()
         collected = self._warren.reported["collect"]
         self._apply(Application.fail)
-        self._pass_minute()
+        self._pass_time()
         if queue == "collect.dlq" and self._warren.reported["collect"] > collected:
             self.faults.append("Warren went on collecting a queue that has another reader.")
 
-    def _pass_minute(self) -> None:
+    def _pass_time(self, seconds: float = 60) -> None:
         """Give Warren the time that it has to notice a change."""
         self._control.wait_for_statistics()
         self._watched.wait_for_statistics()
-        self._warren.work(60)
+        self._warren.work(seconds)
 
     def _apply(self, step: Callable[..., None], *arguments: object) -> None:
         self.log.append((step.__name__, *arguments))

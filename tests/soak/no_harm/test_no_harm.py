@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 
 import pytest
 
@@ -16,7 +16,7 @@ from tests.soak.no_harm.seeds import generate_scenario
 from tests.soak.no_harm.warren import Warren
 from tests.soak.size import choose_seeds
 from tests.support.rabbitmq.brokers import list_broker_versions
-from tests.support.rabbitmq.node import evaluate_on_node
+from tests.support.rabbitmq.node import evaluate_on_node, run_rabbitmqctl
 from tests.support.rabbitmq.own_broker import run_own_broker, run_production_broker
 from tests.support.rabbitmq.versions import VERSIONS
 
@@ -39,7 +39,7 @@ def _list_cases():
 
 @contextmanager
 def _run_broker(version, folder):
-    """Yield a broker and its policy samples. The newest version has the production profile."""
+    """Yield a broker, its policy samples and its rabbitmqctl. The newest version has the production profile."""
     if version == VERSIONS[-1]:
         permitted = {"deprecated_features.permit.queue_master_locator": "true"}
         node = run_production_broker(folder, config=_CONFIG | permitted)
@@ -48,7 +48,7 @@ def _run_broker(version, folder):
         node = run_own_broker(version, folder, config=config, plugins=["rabbitmq_federation"])
     with node as broker:
         evaluate_on_node(folder, version, f"application:set_env(rabbit, quorum_tick_interval, {_STATISTICS_MS}).")
-        yield broker, fetch_policy_samples(broker, folder)
+        yield broker, fetch_policy_samples(broker, folder), partial(run_rabbitmqctl, folder, version)
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +62,7 @@ def get_broker(tmp_path_factory):
 @pytest.mark.parametrize(("version", "seed"), list(_list_cases()))
 def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock, monkeypatch, caplog, request):
     caplog.set_level("ERROR", "pika")
-    broker, samples = get_broker(version)
+    broker, samples, rabbitmqctl = get_broker(version)
     monkeypatch.setattr("brokers.messages.auto_scans.collecting.job.LINGER_S", 0)
     scenario = generate_scenario(seed, samples)
     with ExitStack() as stack:
@@ -77,7 +77,7 @@ def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock
         control = start_application("control")
         watched = start_application("watched")
         set_tracing(broker, watched.vhost)
-        warren = Warren(broker, watched.vhost, clock)
+        warren = Warren(broker, watched.vhost, clock, rabbitmqctl)
         run = Run(scenario, control, watched, warren, Operator(seed, samples))
         run.play()
     totals = {
@@ -88,7 +88,7 @@ def test_both_vhosts_end_with_the_same_messages(get_broker, version, seed, clock
         },
         "Reads that returned messages": dict(warren.reads),
         "Seeds with a refusal": dict.fromkeys(warren.refusals, 1),
-        "Held messages": dict(warren.reported),
+        "Held messages": dict(warren.reported) | run.requeue_copies,
         "Disturbances": dict(run.disturbances),
     }
     request.node.user_properties.append(("no_harm", totals))

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import textwrap
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -14,6 +15,7 @@ from django.test import Client
 
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.periodic.runner import is_task_due, run_task
+from brokers.messages.archive.safety_copies import REQUEUED
 from brokers.messages.models import ArchivedMessage
 from dashboard.accounts.rights import Role
 from dashboard.accounts.tokens import create_token
@@ -32,7 +34,7 @@ _MESSAGE_TASKS = [task for task in TASKS if ".messages." in task.run]
 
 
 class Warren:
-    def __init__(self, server: TestBroker, vhost: str, clock: Clock) -> None:
+    def __init__(self, server: TestBroker, vhost: str, clock: Clock, rabbitmqctl: Callable[..., str]) -> None:
         # Only the reads that returned messages.
         self.reads = Counter[str]()
         self.refusals: set[str] = set()
@@ -41,6 +43,7 @@ class Warren:
         self._server = server
         self._vhost = vhost
         self._clock = clock
+        self._rabbitmqctl = rabbitmqctl
         self._broker = register_test_broker(server)
         self._queues = f"brokers/{self._broker.pk}/queues/{vhost}"
         token = create_token(make_user("admin", Role.ADMINISTRATOR), "test")[0]
@@ -69,6 +72,10 @@ class Warren:
         self._run_jobs()
 
     def follow(self, queue: str, mode: str) -> None:
+        """If Warren may not remove the delivery limit, first run the command that it shows, as an operator would."""
+        limit = self._call("GET", f"{self._queues}/{queue}/limit-policy")
+        if limit["command"] and not limit["can_apply"]:
+            self._rabbitmqctl(*shlex.split(limit["command"])[1:])
         place = {"vhost": self._vhost, "queue": queue}
         rule = {"broker_id": self._broker.pk, "mode": mode, "allow_policy": True, "raise_delivery_counts": True}
         self._call("POST", "automatic-scans/rules", read=f"follow ({mode})", queues=[place], **place, **rule)
@@ -94,15 +101,20 @@ class Warren:
     def wait_for_tapped_message(self) -> None:
         wait_until(lambda: self._tap.buffer.received or self._tap.ended.is_set(), 120, "the tap receives a message")
 
-    def list_held(self) -> dict[str, str]:
+    def list_held(self, note: str | None = None) -> dict[str, str]:
         """Return the source of each message that the API lists in the archive or among the safety copies."""
-        held = {}
+        return {parse_label(one["body"]): queue for queue, one in self._iter_held() if note in {None, one["note"]}}
+
+    def count_removed(self) -> int:
+        """Count the held messages, apart from the copies of requeued ones, which only the archive reports."""
+        return sum(message["note"] != REQUEUED for _, message in self._iter_held())
+
+    def _iter_held(self) -> Iterator[tuple[str, dict[str, Any]]]:
         for queue in set(ArchivedMessage.objects.values_list("queue", flat=True)):
             for is_copy in (False, True):
                 query = f"vhost={self._vhost}&queue={queue}&safety_copies={is_copy}&page_size=500"
                 for message in self._call("GET", f"brokers/{self._broker.pk}/inbox?{query}")["items"]:
-                    held[parse_label(message["body"])] = queue
-        return held
+                    yield queue, message
 
     def _run_jobs(self) -> None:
         for job in Job.objects.filter(state=JobState.QUEUED):

@@ -63,11 +63,15 @@ def read_node(folder: Path) -> LocalBroker:
 
 def evaluate_on_node(folder: Path, version: str, program: str) -> str:
     """Run Erlang code on the node in a folder, and return the printed result."""
+    return run_rabbitmqctl(folder, version, "eval", program)
+
+
+def run_rabbitmqctl(folder: Path, version: str, *arguments: str) -> str:
     installation = install_rabbitmq(version)
     node = read_node(folder)
     environment = LocalRabbitMQ(folder, server=installation.server)._build_environment(node)
     environment |= {"PATH": installation.search_path, "RABBITMQ_CTL_ERL_ARGS": ""}
-    command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", "eval", program]
+    command = [installation.server.with_name("rabbitmqctl"), "--node", node.node, "--quiet", *arguments]
     return subprocess.check_output(
         command, stdin=subprocess.DEVNULL, env=environment, cwd=folder, timeout=scale_timeout(300), text=True
     )
