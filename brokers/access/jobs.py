@@ -63,12 +63,10 @@ def enqueue_plan(plan: Plan, by_whom: str, allowance: Any, *, close_connections:
     return job
 
 
-def apply_plan(
-    running: RunningJob, plan: Plan, before_delete: Callable[[Key], None], close: Closer | None = None
-) -> None:
+def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], None], close: Closer) -> None:
     """Apply the remaining steps of a plan.
 
-    `before_delete` is called just before a user or vhost is deleted. `close` closes the affected connections.
+    `before_delete` is called just before a user or vhost is deleted. `close` closes connections.
     """
     from brokers.access.plans import plan_runner  # noqa: PLC0415 - only workers of jobs need it
 
@@ -84,7 +82,9 @@ def apply_plan(
     except BaseException:
         lease.release(ended_ms=clock.now_ms())
         raise
-    plan_runner.finish_plan(plan, lease, result.problem, close)
+    plan_runner.finish_plan(
+        plan, lease, result.problem, close, closes_all=running.params.get("close_connections", False)
+    )
     running.save_progress(counts={"done": plan.steps.filter(outcome="done").count(), "total": total})
     running.detail = plan.detail
     if plan.state != PlanState.APPLIED:

@@ -49,9 +49,7 @@ def fetch_live_access(broker: Broker, access: AccessIndex) -> LiveAccess:
         doubted = (earlier.versions, earlier.unrecorded)
         changed = [one for places in doubted for one in limited if (one.user, one.vhost) in places]
         try:
-            for name, queue in chain(
-                _list_mqtt_subscriptions(broker, limited), _fetch_consumers(api, limited), _fetch_links(api, changed)
-            ):
+            for name, queue in iter_consumed_queues(broker, api, limited, changed):
                 consumed[name].add(queue)
             if any(one.protocol == "stream" and (one.user, one.vhost) in connected_ms for one in connections):
                 streams = api.list_all_stream_publishers()
@@ -114,6 +112,15 @@ def find_live_clients(
 def _is_limited(access: AccessIndex, connection: ConnectionInfo) -> bool:
     row = access.rows.get((connection.user or "", connection.vhost))
     return row is None or row.read not in EVERY_NAME
+
+
+def iter_consumed_queues(
+    broker: Broker, api: Management, connections: Sequence[ConnectionInfo], changed: Iterable[ConnectionInfo]
+) -> Iterator[tuple[str, str]]:
+    """Yield a connection name and a queue for each consumer. AMQP 1.0 is checked only for the `changed` connections."""
+    return chain(
+        _list_mqtt_subscriptions(broker, connections), _fetch_consumers(api, connections), _fetch_links(api, changed)
+    )
 
 
 def _fetch_consumers(api: Management, connections: Sequence[ConnectionInfo]) -> Iterator[tuple[str, str]]:

@@ -1,8 +1,8 @@
-"""Checks, after a plan has run, which of the affected connections are still open."""
+"""Closes the connections that lose access by a change, and checks which of the affected connections are still open."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -15,15 +15,19 @@ from brokers.access.plans.connections import (
     fetch_connections,
     list_revoking_steps,
 )
-from brokers.access.plans.plan_storage import load_planned_change
+from brokers.access.plans.steps import PlannedChange
 from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
+from brokers.registry.models import Broker
 
 # How long clients get to confirm a close.
 _PATIENCE_S: Final = 2.0
+# RabbitMQ lists a new consumer after up to 5 seconds.
+_LISTED_WITHIN_S: Final = 6.0
+_ERRORS_NAMED: Final = 3
 
 
 @dataclass(slots=True)
@@ -33,13 +37,22 @@ class CloseResult:
     closed: set[str] = field(default_factory=set)
     errors: list[str] = field(default_factory=list)
 
+    def add_error(self, error: str) -> None:
+        if error not in self.errors and len(self.errors) < _ERRORS_NAMED:
+            self.errors.append(error)
+
+    def add(self, other: CloseResult) -> None:
+        self.closed |= other.closed
+        for error in other.errors:
+            self.add_error(error)
+
 
 # Closes the connections, and calls its second argument before each one.
 Closer = Callable[[Sequence[AffectedConnection], Callable[[], object]], CloseResult]
 
 
 class ConnectionCheck(msgspec.Struct, frozen=True):
-    """The affected connections right after a plan ran.
+    """The affected connections right after a change.
 
     - `closed`: how many connections Warren closed.
     - `still_open`: the connections that keep their old access, or None if they couldn't be listed.
@@ -62,21 +75,32 @@ class ConnectionCheck(msgspec.Struct, frozen=True):
         return " ".join((*parts, self.error)).strip()
 
 
-def check_connections(plan: Plan, close: Closer | None, renew_lease: Callable[[], object]) -> ConnectionCheck | None:
-    """List the connections that a plan's applied steps affect, pass them to `close`, and see which remain.
+def check_connections(
+    broker: Broker,
+    steps: Iterable[PlannedChange],
+    close: Closer,
+    renew_lease: Callable[[], object] = lambda: None,
+    *,
+    closes_all: bool = False,
+) -> ConnectionCheck | None:
+    """Pass the connections that applied steps have revoked to `close`, and see which affected connections remain.
 
     The list is made after the change, so that no client can connect unnoticed with the old permissions. Return None if
     the steps revoke nothing.
     """
-    steps = list_revoking_steps(map(load_planned_change, plan.steps.filter(outcome=StepOutcome.DONE)))
-    if not steps:
+    if not (steps := list_revoking_steps(steps)):
         return None
     result = CloseResult()
     try:
-        api = get_management_api(plan.broker)
-        affected = fetch_affected_connections(api, steps, exact=True)
-        if close is not None:
-            result = close([one for one in affected if not one.is_closed_by_broker], renew_lease)
+        api = get_management_api(broker)
+        listed_at = clock.monotonic() + _LISTED_WITHIN_S
+        affected = fetch_affected_connections(broker, steps, exact=True)
+        chosen = [one for one in affected if one.is_revoked or (closes_all and not one.is_closed_by_broker)]
+        result.add(close(chosen, renew_lease))
+        if doubtful := {one.name for one in affected if one.may_consume} - result.closed:
+            clock.sleep(max(0, listed_at - clock.monotonic()))
+            later = fetch_affected_connections(broker, steps, exact=True, assumes_worst=True)
+            result.add(close([one for one in later if one.is_revoked and one.name in doubtful], renew_lease))
         closing = [one for one in affected if one.is_closed_by_broker or one.name in result.closed]
         ended = {one.name for one in closing} - {one.name for one in wait_until_closed(api, closing)}
     except BrokerError as error:

@@ -8,21 +8,27 @@ from typing import Final
 
 import msgspec
 
+from brokers.access.live_reading import iter_consumed_queues
 from brokers.access.plans.drafts import ConnectionsAtRisk
-from brokers.access.plans.effects import Objects, compute_access_changes_per_user
-from brokers.access.plans.steps import PlannedChange
+from brokers.access.plans.effects import AccessEffect, Objects, compute_access_changes_per_user
+from brokers.access.plans.in_use import is_permission_revoked
+from brokers.access.plans.steps import PlannedChange, may_narrow
 from brokers.access.records import RecordKind
+from brokers.access.state import get_management_api
+from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management.channels import ConnectionInfo
 from brokers.rabbitmq.management.client import Management
-from brokers.rabbitmq.permissions.expression import EVERY_NAME
-from brokers.rabbitmq.permissions.model import Definitions, build_access_index
+from brokers.rabbitmq.permissions.expression import Engine
+from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, build_access_index
+from brokers.registry.models import Broker
 
 _NAMED: Final = 5
 # A preview makes one request for each user, up to this many.
 _USERS_READ_SINGLY: Final = 20
 _DELETED_USER: Final = "RabbitMQ closes these connections when the user is deleted."
 _DELETED_VHOST: Final = "RabbitMQ closes these connections when the vhost is deleted."
-_CLEARED: Final = "Until these connections close, their consumers and publishers keep working. They can't reconnect."
+_CLEARED: Final = "Warren closes these connections, because they lose the vhost. They can't reconnect."
+_CONSUMING: Final = "Warren closes these connections, because they consume from a queue that they may no longer read."
 _NARROWED: Final = "Until these connections close, they can keep using the permissions that they lose."
 _KEYS: Final = "Until these connections close, they can keep using their routing keys. Existing bindings stay."
 _PASSWORD: Final = "These connections stay open, but can't reconnect with the old password."  # noqa: S105
@@ -36,6 +42,13 @@ class AffectedConnection(msgspec.Struct, frozen=True):
     vhost: str
     label: str
     why: str = ""
+    # Its user loses a read permission, and RabbitMQ may not have listed its consumer yet.
+    may_consume: bool = False
+
+    @property
+    def is_revoked(self) -> bool:
+        """Whether the change always closes it."""
+        return self.why in {_CLEARED, _CONSUMING}
 
     @property
     def is_closed_by_broker(self) -> bool:
@@ -47,21 +60,18 @@ def list_revoking_steps(steps: Iterable[PlannedChange]) -> list[PlannedChange]:
     return [step for step in steps if _may_revoke(step)]
 
 
-def can_leave_connections_open(steps: Iterable[PlannedChange]) -> bool:
-    """Return whether the steps may revoke access without RabbitMQ closing the connections itself."""
-    return any(not step.follows and not _deletes_user_or_vhost(step) for step in list_revoking_steps(steps))
-
-
 def fetch_affected_connections(
-    api: Management, steps: Iterable[PlannedChange], *, exact: bool = False
+    broker: Broker, steps: Iterable[PlannedChange], *, exact: bool = False, assumes_worst: bool = False
 ) -> list[AffectedConnection]:
     """Return the open connections that the steps affect. Raises BrokerError.
 
     A channel caches the permissions that it has used, and RabbitMQ doesn't report which those are. So every connection
-    of a user is affected in a vhost where the user loses anything. See `fetch_connections` for `exact`.
+    of a user is affected in a vhost where the user loses anything. See `fetch_connections` for `exact`. With
+    `assumes_worst`, a consumer whose connection RabbitMQ doesn't name may belong to any of them.
     """
     if not (steps := list_revoking_steps(steps)):
         return []
+    api = get_management_api(broker)
     users = {step.key.user for step in steps if step.key.user and not step.follows}
     connections = fetch_connections(api, users, exact=exact)
     connected = {(one.user, one.vhost) for one in connections}
@@ -72,7 +82,25 @@ def fetch_affected_connections(
         and step.change.after is not None
         and (step.key.user, step.key.vhost) in connected
     ]
-    return find_affected_connections(connections, steps, _fetch_narrowed_permissions(api, edited))
+    if not edited:
+        return find_affected_connections(connections, steps, ())
+    overview = api.fetch_overview()
+    access = build_access_index(Definitions(), overview.rabbitmq_version or "", overview.erlang_version or "")
+    effects = _fetch_effects(api, access, edited)
+    narrowed = {(one.user, one.vhost) for one in effects if one.losses or one.undecided}
+    readers = {
+        (one.user, one.vhost)
+        for one in effects
+        if one.undecided or any(loss.permission == "read" for loss in one.losses)
+    }
+    suspects = [one for one in connections if (one.user, one.vhost) in readers]
+    consuming = _find_revoked_consumers(broker, api, access.engine, suspects, edited, assumes_worst=assumes_worst)
+    return [
+        msgspec.structs.replace(one, why=_CONSUMING)
+        if one.name in consuming and not one.is_closed_by_broker
+        else msgspec.structs.replace(one, may_consume=(one.user, one.vhost) in readers)
+        for one in find_affected_connections(connections, steps, narrowed)
+    ]
 
 
 def fetch_connections(api: Management, users: Collection[str], *, exact: bool = False) -> list[ConnectionInfo]:
@@ -138,15 +166,38 @@ def _may_revoke(step: PlannedChange) -> bool:
         return before is not None and (step.password or _deletes_user_or_vhost(step))
     if before is None or after is None:
         return before is not None
-    return any(old and after[name] != old and after[name] not in EVERY_NAME for name, old in before.items())
+    return may_narrow(before, after)
 
 
-def _fetch_narrowed_permissions(api: Management, steps: Sequence[PlannedChange]) -> set[tuple[str, str]]:
-    """Return the (user, vhost) pairs that lose a permission on a current object, even an exclusive queue."""
-    if not steps:
-        return set()
-    overview = api.fetch_overview()
-    access = build_access_index(Definitions(), overview.rabbitmq_version or "", overview.erlang_version or "")
+def _find_revoked_consumers(
+    broker: Broker,
+    api: Management,
+    engine: Engine,
+    suspects: Sequence[ConnectionInfo],
+    steps: Iterable[PlannedChange],
+    *,
+    assumes_worst: bool,
+) -> set[str]:
+    """Return the names of the connections that consume from a queue that the steps don't let them read."""
+    queues = defaultdict(set)
+    try:
+        for name, queue in iter_consumed_queues(broker, api, suspects, suspects):
+            queues[name].add(queue)
+    except ResponseError:
+        # Without statistics, RabbitMQ lists no consumers.
+        return {one.name for one in suspects}
+    changes = {(step.key.user, step.key.vhost): step.change for step in steps}
+    revoked = set()
+    for one in suspects:
+        _, before, after = changes[one.user or "", one.vhost]
+        consumed = queues[one.name] | (queues[""] if assumes_worst else set())
+        if any(is_permission_revoked(before or {}, after or {}, "read", queue, engine) for queue in consumed):
+            revoked.add(one.name)
+    return revoked
+
+
+def _fetch_effects(api: Management, access: AccessIndex, steps: Sequence[PlannedChange]) -> list[AccessEffect]:
+    """Return what the users gain and lose on the current objects, even on an exclusive queue."""
     objects: dict[str, Objects] = {
         vhost: [
             *(("queue", queue.name) for queue in api.list_queue_definitions(vhost)),
@@ -154,5 +205,4 @@ def _fetch_narrowed_permissions(api: Management, steps: Sequence[PlannedChange])
         ]
         for vhost in {step.key.vhost for step in steps}
     }
-    effects = compute_access_changes_per_user(steps, access, objects)
-    return {(effect.user, effect.vhost) for effect in effects if effect.losses or effect.undecided}
+    return compute_access_changes_per_user(steps, access, objects)

@@ -106,7 +106,7 @@ def build_plan_draft(
     more = temporary({step.key.vhost for step in planned if step.key.kind in kinds})
     deleted = list_objects_in_vhosts_to_delete(planned, state.access, more)
     warned = build_plan_warnings(planned, after, state.access, WarrenAccounts(watching, state.acting), deleted)
-    solved, new = _find_resolved_and_new_findings(
+    solved, new = find_resolved_and_new_findings(
         state.access, state.records, after, planned, facts or QueueFacts(state.acting)
     )
     digests = hash_contents_of_vhosts_to_delete(planned, state.access)
@@ -167,7 +167,7 @@ def _hash_plan(state: AccessState, planned: Sequence[PlannedChange], warned: Ite
     return hashlib.sha256(text).hexdigest()
 
 
-def _find_resolved_and_new_findings(
+def find_resolved_and_new_findings(
     access: AccessIndex, before: Records, after: Records, planned: Sequence[PlannedChange], facts: QueueFacts
 ) -> tuple[tuple[str, ...], tuple[PlanWarning, ...]]:
     """Compare the audit findings before and after a plan.

@@ -186,10 +186,10 @@ def run_plan(
     )
 
 
-def finish_plan(plan: Plan, lease: Lease, problem: str = "", close: Closer | None = None) -> None:
+def finish_plan(plan: Plan, lease: Lease, problem: str, close: Closer, *, closes_all: bool) -> None:
     """Verify the changes and the affected connections, save the plan's final state, and release the lease.
 
-    With `close`, those connections are closed first.
+    Revoked connections are passed to `close` first. With `closes_all`, so are the other affected ones.
     """
     if not lease.renew():
         # Another process has taken over the plan and will finish it.
@@ -214,7 +214,8 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "", close: Closer | Non
         else f"{format_count_with_noun(total, 'change')} applied."
     )
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
-    check = check_connections(plan, close, lease.renew)
+    applied = map(load_planned_change, plan.steps.filter(outcome=StepOutcome.DONE))
+    check = check_connections(plan.broker, applied, close, lease.renew, closes_all=closes_all)
     detail = " ".join(filter(None, (detail, problem, check.summary if check else "")))
     lease.release(state=state, detail=detail, connection_check=msgspec.to_builtins(check), ended_ms=clock.now_ms())
     plan.refresh_from_db()

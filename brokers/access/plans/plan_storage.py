@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 
 import msgspec
@@ -12,16 +12,23 @@ from django.db import transaction
 from brokers.access.history import get_record_key
 from brokers.access.models import Plan, PlanStep
 from brokers.access.plans.connections import fetch_affected_connections, group_connections
-from brokers.access.plans.drafts import PlanDraft, PlanPreview, build_plan_draft, compute_plan_fingerprint
+from brokers.access.plans.drafts import (
+    PlanDraft,
+    PlanPreview,
+    build_plan_draft,
+    compute_plan_fingerprint,
+    find_resolved_and_new_findings,
+)
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.effects import Objects
 from brokers.access.plans.in_use import warn_about_revoking_used_permissions
 from brokers.access.plans.steps import PlannedChange
-from brokers.access.plans.warnings import PlanWarning
+from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings, warn_about_new_names
 from brokers.access.queue_facts import load_queue_facts
-from brokers.access.records import Change
-from brokers.access.state import fetch_access_state, get_management_api
+from brokers.access.records import Change, Key, Value, diff_records
+from brokers.access.state import fetch_access_state
 from brokers.core import clock
+from brokers.core.severity import RANKS
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker, BrokerObject
 
@@ -45,6 +52,23 @@ def fetch_current_plan_fingerprint(broker: Broker, edits: tuple[Edit, ...]) -> s
     """
     state = fetch_access_state(broker)
     return compute_plan_fingerprint(state, edits, broker.username or state.acting)
+
+
+def list_warnings_for_changes(broker: Broker, values: Mapping[Key, Value | None]) -> list[PlanWarning]:
+    """Return the warnings of a plan that sets these records, or deletes those that are None. Raises BrokerError."""
+    state = fetch_access_state(broker)
+    after = {key: value for key, value in {**state.records, **values}.items() if value is not None}
+    steps = [PlannedChange(change) for change in diff_records(state.records, after)]
+    own = WarrenAccounts(broker.username or state.acting, state.acting)
+    facts = load_queue_facts(broker, clock.now_ms())
+    _, findings = find_resolved_and_new_findings(state.access, state.records, after, steps, facts)
+    warnings = [
+        *build_plan_warnings(steps, after, state.access, own, {}),
+        *warn_about_new_names(steps),
+        *warn_about_revoking_used_permissions(broker, steps, state.access.engine),
+        *findings,
+    ]
+    return sorted(warnings, key=lambda warning: RANKS[warning.severity])
 
 
 def create_access_plan(
@@ -131,7 +155,7 @@ def _build_step_rows(plan: Plan, steps: Iterable[PlannedChange]) -> list[PlanSte
 def _add_affected_connections_to_preview(broker: Broker, drawn: PlanDraft) -> PlanPreview:
     preview = drawn.preview
     try:
-        connections = fetch_affected_connections(get_management_api(broker), drawn.steps)
+        connections = fetch_affected_connections(broker, drawn.steps)
     except BrokerError as error:
         return msgspec.structs.replace(preview, unseen=f"{error.detail} {error.remedy}".strip())
     return msgspec.structs.replace(preview, connections=group_connections(connections))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from brokers.access.plans.goal import EVERYTHING, Goal
 from brokers.access.records import Change, Key, RecordKind, Value, diff_records
 from brokers.rabbitmq.errors import quote_name
+from brokers.rabbitmq.permissions.expression import EVERY_NAME
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +47,13 @@ def compute_plan_steps(records: Mapping[Key, Value], goal: Goal, acting: str) ->
     return sorted(
         planned, key=lambda step: (_get_step_sort_key(step, acting), _is_clearing_all_topic_permissions(step), step.key)
     )
+
+
+def may_narrow(before: Value | None, after: Value | None) -> bool:
+    """Return whether edited permissions can match fewer names."""
+    if before is None or after is None:
+        return False
+    return any(old and after[name] != old and after[name] not in EVERY_NAME for name, old in before.items())
 
 
 def explain_topic_permission_conflict(user: str, vhost: str) -> str:

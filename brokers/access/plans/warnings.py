@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from brokers.access.plans.effects import Objects
-from brokers.access.plans.steps import PlannedChange
+from brokers.access.plans.steps import PlannedChange, may_narrow
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.core.severity import RANKS, Severity
 from brokers.core.text.names import warn_about_hidden_characters
@@ -60,6 +60,11 @@ def build_plan_warnings(
     return sorted(unsorted, key=lambda warning: RANKS[warning.severity])
 
 
+def locks_out(warnings: Iterable[PlanWarning]) -> bool:
+    """Return whether Warren or every administrator could lose access to the broker."""
+    return any(one.code in {"own_user", "last_administrator"} and one.severity is Severity.CRITICAL for one in warnings)
+
+
 def _warn_about_warren_accounts(
     steps: Sequence[PlannedChange], after: Records, own: WarrenAccounts
 ) -> Iterator[PlanWarning]:
@@ -98,6 +103,19 @@ def _warn_about_warren_accounts(
         says = (
             f"Warren signs in as {own.acting}. "
             f"Without permissions, Warren can't move messages in {format_name_list(closed)}."
+        )
+        yield PlanWarning("own_user", Severity.WARNING, says)
+    narrowed = sorted(
+        step.key.vhost
+        for step in steps
+        if step.key.kind is RecordKind.PERMISSIONS
+        and step.key.user == own.acting
+        and may_narrow(step.change.before, step.change.after)
+    )
+    if narrowed:
+        says = (
+            f"Warren signs in as {own.acting}. With fewer permissions in {format_name_list(narrowed)}, Warren may be "
+            "unable to handle messages or undo changes there."
         )
         yield PlanWarning("own_user", Severity.WARNING, says)
 

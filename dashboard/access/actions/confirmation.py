@@ -7,36 +7,29 @@ Closing a connection deletes its temporary queues.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from django.db.models import QuerySet
 
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanStep, StepOutcome
 from brokers.access.plans.connection_check import CloseResult
-from brokers.access.plans.connections import AffectedConnection, fetch_affected_connections, group_connections
+from brokers.access.plans.connections import AffectedConnection, fetch_affected_connections
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
-from brokers.access.plans.warnings import list_new_administrators
+from brokers.access.plans.warnings import list_new_administrators, locks_out
 from brokers.access.records import Key, RecordKind
-from brokers.access.state import get_management_api
-from brokers.core.severity import Severity
-from brokers.core.units.plurals import format_count_with_noun
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
+from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
 from dashboard.access.actions.changes import audit_applied_steps
-from dashboard.access.actions.connections import close_connections, count_queues_lost
-from dashboard.accounts.audit import ActionSource, Actor
-from dashboard.accounts.models import AuditEntry
-from dashboard.accounts.rights import NOBODY, load_rights
+from dashboard.access.actions.connections import close_within_allowance
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.operations.actions.revocations import load_entry_actor
 from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
-
-# Warnings that mean the plan could lock Warren or every administrator out of the broker.
-_LOCKS_OUT: Final = frozenset({"own_user", "last_administrator"})
+from dashboard.operations.queries.revocations import count_queues_lost, describe_closing
 
 
 def get_name_required_to_confirm(plan: Plan) -> str:
@@ -48,27 +41,31 @@ def get_name_required_to_confirm(plan: Plan) -> str:
     deleted = [step.key.user or step.key.vhost for step in map(load_planned_change, _list_deletion_steps(plan)[:2])]
     if len(deleted) == 1:
         return deleted[0]
-    locks_out = any(
-        warning.code in _LOCKS_OUT and warning.severity is Severity.CRITICAL
-        for warning in load_plan_preview(plan).warnings
-    )
-    return plan.broker.name if deleted or locks_out else ""
+    return plan.broker.name if deleted or locks_out(load_plan_preview(plan).warnings) else ""
 
 
-def fetch_connections_to_close(plan: Plan) -> list[AffectedConnection]:
-    """Return the connections that applying a plan with *Close connections* would close now. Raises BrokerError."""
-    steps = map(load_planned_change, plan.steps.all())
-    affected = fetch_affected_connections(get_management_api(plan.broker), steps)
-    return [one for one in affected if not one.is_closed_by_broker]
+def fetch_connections_to_close(plan: Plan, *, closes_all: bool) -> list[AffectedConnection]:
+    """Return the connections that applying a plan would close now. Raises BrokerError."""
+    try:
+        affected = fetch_affected_connections(plan.broker, map(load_planned_change, plan.steps.all()))
+    except ResponseError:
+        if closes_all:
+            raise
+        # This must not stop a revocation. The check after the change reports the error.
+        return []
+    return [one for one in affected if one.is_revoked or (closes_all and not one.is_closed_by_broker)]
 
 
 def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, patient: bool = False) -> Preview:
-    """Count the messages that the plan's remaining steps, and closing `closing`, would delete. Raises BrokerError."""
+    """Count the messages that the plan's remaining steps, and closing `closing`, would delete. Raises BrokerError.
+
+    A revocation always applies, so the queues of revoked connections are only named.
+    """
     deletions = _list_deletion_steps(plan).exclude(outcome=StepOutcome.DONE).order_by("number")
     # A vhost's queue may also be an exclusive queue of a deleted user. The vhost's count includes its consumers.
     keys = sorted((load_planned_change(row).key for row in deletions), key=lambda key: key.kind is RecordKind.VHOST)
     deleted = (loss for key in keys for loss in _count_messages_lost_by_deletion(plan.broker, key, patient=patient))
-    closed = count_queues_lost(plan.broker, closing, patient=patient) if closing else ()
+    closed = count_queues_lost(plan.broker, [one for one in closing if not one.is_revoked], patient=patient)
     losses = tuple({loss.key: loss for loss in (*closed, *deleted)}.values())
     # The UI also requires confirmation before a user becomes an administrator. API clients don't have to confirm that.
     promoted = list_new_administrators(map(load_planned_change, plan.steps.filter(kind=RecordKind.USER)))
@@ -80,10 +77,7 @@ def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, pati
         f"Apply plan {plan.pk}",
         losses,
         typed=typed,
-        notes=tuple(
-            f"Closes {format_count_with_noun(one.count, 'connection')} of {one.user} in vhost {one.vhost}."
-            for one in group_connections(closing)
-        ),
+        notes=tuple(describe_closing(plan.broker, closing)),
         undo="Undo does not restore queues or messages." if losses else "",
         always=bool(typed),
         is_explicit=True,
@@ -133,24 +127,14 @@ def run(running: RunningJob) -> None:
             save_allowance()
             running.save_progress()
 
-        return close_connections(
-            _load_job_actor(running.job), plan.broker, allowance, f"plan {plan.pk}", connections, before_each
-        )
+        actor = load_entry_actor(running.job.audit_id)
+        return close_within_allowance(actor, plan.broker, allowance, f"plan {plan.pk}", connections, before_each)
 
     try:
-        closer = close if running.params.get("close_connections") else None
-        jobs.apply_plan(running, plan, check_message_loss_before_delete, closer)
+        jobs.apply_plan(running, plan, check_message_loss_before_delete, close)
     finally:
         if running.job.audit_id is not None:
             audit_applied_steps(running.job.audit_id, plan)
-
-
-def _load_job_actor(job: Job) -> Actor:
-    """Return the member who started a job, with the permissions that the member has now."""
-    entry = AuditEntry.objects.filter(pk=job.audit_id or 0).select_related("user").first()
-    if entry is None or entry.user is None:
-        return Actor(NOBODY, ActionSource.PAGE, job.by_whom)
-    return Actor(load_rights(entry.user), ActionSource(entry.via), entry.who, entry.address)
 
 
 def _list_deletion_steps(plan: Plan) -> QuerySet[PlanStep]:

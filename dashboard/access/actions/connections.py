@@ -1,10 +1,8 @@
-"""Closes the connections that keep revoked access."""
+"""Closes, on request, the connections that keep some of their old access."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from typing import Final
 
 from brokers.access.live_reading import fetch_live_access
@@ -19,40 +17,28 @@ from brokers.access.plans.connections import AffectedConnection
 from brokers.access.state import get_management_api
 from brokers.core import clock
 from brokers.core.units.plurals import format_count_with_noun
-from brokers.rabbitmq.connections.close import close_connection
-from brokers.rabbitmq.errors import BrokerError, NotFoundError
+from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.permissions.findings import format_name_list
-from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 from dashboard.access.queries.permission_cache import get_cached_permission_index
 from dashboard.accounts.audit import ActionRefusedError, Actor
-from dashboard.accounts.guards import RefusedError, require_role
+from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
-from dashboard.operations.actions.operations import audit_operation, require_permission
+from dashboard.operations.actions.operations import require_permission
+from dashboard.operations.actions.revocations import close_connections
 from dashboard.operations.queries.losses import find_queues_lost_by_disconnect
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.revocations import count_queues_lost
 
 _CLOSE: Final = OPERATIONS["connection.close"]
-# The audit log lists this many connections, and a result this many errors.
-_AUDITED_NAMES, _ERRORS_NAMED = 500, 3
 
 
-def count_queues_lost(broker: Broker, connections: Iterable[AffectedConnection], *, patient: bool) -> tuple[Loss, ...]:
-    """Return every queue, even an empty one, that closing these connections would delete. Raises BrokerError."""
-    with QueueCounter(broker, patient=patient) as counter:
-        return tuple(
-            loss
-            for vhost, own in _group_by(connections, lambda one: one.vhost).items()
-            for loss, _ in find_queues_lost_by_disconnect(counter, vhost, {one.name for one in own})
-        )
-
-
-def close_connections(
+def close_within_allowance(
     actor: Actor,
     broker: Broker,
     allowance: Allowance,
@@ -60,24 +46,18 @@ def close_connections(
     connections: Sequence[AffectedConnection],
     before_each: Callable[[], object] = lambda: None,
 ) -> CloseResult:
-    """Close connections, with an audit log entry for each user and vhost. `cause` tells why, such as "plan 12".
-
-    A connection stays open if closing it would delete a queue or more messages than `allowance` covers.
-    """
-    result = CloseResult()
-    for vhost, in_vhost in _group_by(connections, lambda one: one.vhost).items():
+    """Close the revoked connections, and those others whose queues and messages `allowance` covers."""
+    result = close_connections(actor, broker, cause, [one for one in connections if one.is_revoked], before_each)
+    others = [one for one in connections if not one.is_revoked]
+    for vhost in sorted({one.vhost for one in others}):
+        own = [one for one in others if one.vhost == vhost]
         try:
-            at_risk = [] if allowance.unlimited else _list_queues_at_risk(broker, vhost, in_vhost)
-            spared = _find_connections_to_spare(allowance, at_risk, result)
-            for own in _group_by((one for one in in_vhost if one.name not in spared), lambda one: one.user).values():
-                names = {one.name for one in own}
-                lost = [loss for loss, holders in at_risk if holders & names and not holders & spared]
-                _close_user_connections(actor, broker, allowance, cause, before_each, own, lost, result)
+            at_risk = [] if allowance.unlimited else _list_queues_at_risk(broker, vhost, own)
         except BrokerError as error:
-            result.errors.append(failures.explain_broker_error(actor.rights, broker, error))
-        except (ActionRefusedError, RefusedError) as error:
-            result.errors.append(str(error))
-    result.errors = list(dict.fromkeys(result.errors))[:_ERRORS_NAMED]
+            result.add_error(failures.explain_broker_error(actor.rights, broker, error))
+            continue
+        spared = _find_connections_to_spare(allowance, at_risk, result)
+        result.add(close_connections(actor, broker, cause, [one for one in own if one.name not in spared], before_each))
     return result
 
 
@@ -132,7 +112,7 @@ def close_remaining_connections(
             vhost=vhosts[0] if len(vhosts) == 1 else "",
         )
         allowance = require_confirmation(actor, preview, consent)
-        result = close_connections(actor, broker, allowance, cause, connections)
+        result = close_within_allowance(actor, broker, allowance, cause, connections)
         closing = [one for one in connections if one.name in result.closed]
         ended = result.closed - {one.name for one in wait_until_closed(get_management_api(broker), closing)}
     still_open = tuple(one for one in connections if one.name not in ended)
@@ -158,42 +138,5 @@ def _find_connections_to_spare(
                 raise MoreThanConfirmedError(f"Closing would delete “{loss.name}”, which the preview didn’t show.")
         except MoreThanConfirmedError as error:
             spared |= holders
-            result.errors.append(str(error))
+            result.add_error(str(error))
     return spared
-
-
-def _close_user_connections(
-    actor: Actor,
-    broker: Broker,
-    allowance: Allowance,
-    cause: str,
-    before_each: Callable[[], object],
-    connections: Sequence[AffectedConnection],
-    lost: Sequence[Loss],
-    result: CloseResult,
-) -> None:
-    user, vhost = connections[0].user, connections[0].vhost
-    subject = f"{format_count_with_noun(len(connections), 'connection')} of user {user}"
-    intent = {"names": [one.label for one in connections[:_AUDITED_NAMES]], **allowance.to_audit_log_details()}
-    with audit_operation(actor, broker, _CLOSE.name, _CLOSE, {"vhost": vhost, "name": subject}, **intent) as done:
-        for one in connections:
-            before_each()
-            # A client that has disconnected in the meantime needs no closing.
-            with suppress(NotFoundError):
-                close_connection(
-                    get_management_user_client(broker), one.name, f"Access revoked in Warren by {actor.who}"
-                )
-            result.closed.add(one.name)
-        done.detail = f"Closed {subject} in vhost {vhost}, after {cause}."
-        if lost:
-            queues = format_count_with_noun(len(lost), "temporary queue")
-            done.detail += f" Confirmed the deletion of {queues}: {format_name_list(sorted(one.name for one in lost))}."
-
-
-def _group_by(
-    connections: Iterable[AffectedConnection], get_key: Callable[[AffectedConnection], str]
-) -> dict[str, list[AffectedConnection]]:
-    groups = defaultdict(list)
-    for connection in connections:
-        groups[get_key(connection)].append(connection)
-    return groups

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -13,7 +13,6 @@ from django.db import transaction
 from brokers.access import jobs
 from brokers.access.models import Plan, PlanState, StepOutcome
 from brokers.access.plans import plan_runner
-from brokers.access.plans.connections import AffectedConnection
 from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import create_access_plan
@@ -35,7 +34,7 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
-from dashboard.common.confirmations.preview import Loss, Preview
+from dashboard.common.confirmations.preview import Preview
 
 # Plans that need more API calls than this continue in a background job.
 AT_ONCE: Final = 25
@@ -78,15 +77,8 @@ def preview_message_loss(actor: Actor, plan: Plan, *, close_connections: bool = 
     """Count the messages that applying a plan would delete. Raises RefusedError (403) and ActionRefusedError."""
     require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
     with _convert_broker_and_plan_errors():
-        closing = fetch_connections_to_close(plan) if close_connections else ()
+        closing = fetch_connections_to_close(plan, closes_all=close_connections)
         return preview_plan(plan, closing, patient=close_connections)
-
-
-def preview_queues_lost_by_closing(actor: Actor, plan: Plan, closing: Sequence[AffectedConnection]) -> tuple[Loss, ...]:
-    """List the queues that closing would delete, without waiting. Raises RefusedError (403) and ActionRefusedError."""
-    require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
-    with _convert_broker_and_plan_errors():
-        return connections.count_queues_lost(plan.broker, closing, patient=False)
 
 
 def find_user_whose_password_will_change(plan: Plan) -> str:
@@ -108,7 +100,7 @@ def apply_plan(
 
     A plan with many steps continues in a background job, unless `in_background` is False. Pass `password` to choose the
     new password instead of generating one. This is allowed only if the plan sets exactly one user's password.
-    With `close_connections`, the connections that the changes affect are closed afterward.
+    Afterward, the revoked connections are closed. With `close_connections`, so are all others that the changes affect.
 
     Raises RefusedError (403) and ConfirmationRequiredError. Raises ActionRefusedError if the plan is out of date or the
     broker returns an error.
@@ -127,7 +119,7 @@ def apply_plan(
         ) as done:
             with _convert_broker_and_plan_errors():
                 allowance = Allowance(unlimited=True)
-                closing = fetch_connections_to_close(plan) if close_connections else ()
+                closing = fetch_connections_to_close(plan, closes_all=close_connections)
                 if consent.requires_message_count:
                     allowance = require_confirmation(actor, preview_plan(plan, closing, patient=True), consent)
                 done.add_details(**allowance.to_audit_log_details())
@@ -158,8 +150,8 @@ def apply_plan(
                     done.hand_over_to_background_job(job)
                 plan.refresh_from_db()
             else:
-                close = partial(connections.close_connections, actor, plan.broker, allowance, f"plan {plan.pk}")
-                plan_runner.finish_plan(plan, lease, result.problem, close if close_connections else None)
+                close = partial(connections.close_within_allowance, actor, plan.broker, allowance, f"plan {plan.pk}")
+                plan_runner.finish_plan(plan, lease, result.problem, close, closes_all=close_connections)
                 done.detail = plan.detail
                 if plan.state != PlanState.APPLIED:
                     raise _StoppedError(plan.detail)

@@ -63,8 +63,8 @@ class Confirmation(Confirmable):
     )
     close_connections: bool = Field(
         default=False,
-        description="Also close the affected connections, which otherwise keep their old access. This deletes their "
-        "exclusive and auto-delete queues, which a dry run lists.",
+        description="Also close the other affected connections, such as publishers. This deletes their exclusive and "
+        "auto-delete queues, which a dry run lists.",
     )
 
 

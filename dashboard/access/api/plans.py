@@ -74,7 +74,8 @@ def apply_access_plan(
     A long plan continues in the background. Poll the plan until its state is no longer `applying`. If the plan
     generates passwords, they appear only in this response.
 
-    Open connections keep their old access unless you send `close_connections`. `connection_check` lists those that do.
+    Connections that lose their vhost, or consume from a queue that they may no longer read, are closed.
+    `connection_check` lists the other affected connections, which stay open unless you send `close_connections`.
 
     With `dry_run`, nothing is applied, and the response shows how many messages the plan would delete.
 

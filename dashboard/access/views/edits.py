@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Sequence
 from http import HTTPStatus
 
 from django.contrib import messages
@@ -25,7 +25,7 @@ from dashboard.access.actions import plans as acting
 from dashboard.access.actions import reviews
 from dashboard.access.forms.checks import NewPasswordForm
 from dashboard.access.forms.edit import AccessEditForm, get_permissions_fetch_error, load_stored_access_records
-from dashboard.access.queries.edits.connections import PlanConnections, fetch_plan_connections
+from dashboard.access.queries.edits.connections import fetch_plan_connections
 from dashboard.access.queries.edits.history import build_history_page
 from dashboard.access.queries.edits.plan import build_plan_page
 from dashboard.access.queries.edits.refusal_watch import check_refusal_watch
@@ -34,7 +34,6 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
-from dashboard.common.confirmations.preview import Loss, sort_by_message_count
 from dashboard.common.confirmations.views import (
     ConfirmationPrompt,
     create_confirmation_prompt,
@@ -103,7 +102,6 @@ def apply_change_plan(request: HttpRequest, broker_id: int, plan_id: int) -> Htt
             plan,
             parse_posted_confirmation(request),
             password=request.POST.get("password", ""),
-            close_connections="close_connections" in request.POST,
         )
     except ConfirmationRequiredError as error:
         return render_plan(request, plan, rejected=error)
@@ -183,25 +181,6 @@ def _find_review_for_plan(plan: Plan) -> Review | None:
     return Review.objects.filter(entries__plan=plan).defer("report").first()
 
 
-def _create_plan_prompt(
-    request: HttpRequest, plan: Plan, connections: PlanConnections, rejected: ConfirmationRequiredError | None
-) -> tuple[ConfirmationPrompt | None, list[Loss]]:
-    """Return a plan's confirmation, and the queues that only *Close connections* deletes. The token covers both."""
-    actor = get_request_actor(request)
-    preview = acting.preview_message_loss(actor, plan)
-    closing = acting.preview_queues_lost_by_closing(actor, plan, connections.closable)
-    if not (preview.needs_confirmation or connections.offers_close or rejected):
-        return None, []
-    # A rejected confirmation has the more accurate counts.
-    losses = {loss.key: loss for loss in (*closing, *preview.losses, *(rejected.preview.losses if rejected else ()))}
-    both = replace(preview, losses=tuple(losses.values()))
-    asked = ConfirmationRequiredError(both, rejected.reason, has_grown=rejected.has_grown) if rejected else both
-    deleted = {loss.key for loss in preview.losses}
-    optional = [losses.pop(loss.key) for loss in closing if loss.key not in deleted]
-    required = replace(both, losses=tuple(losses.values()), vhost=both.display_vhost)
-    return replace(create_confirmation_prompt(request, asked), preview=required), sort_by_message_count(optional)
-
-
 def render_plan(
     request: HttpRequest,
     plan: Plan,
@@ -213,10 +192,14 @@ def render_plan(
     rights = get_request_rights(request)
     may_edit, connections = rights.has_role(Role.ADMINISTRATOR, plan.broker_id), fetch_plan_connections(rights, plan)
     prompt: ConfirmationPrompt | None = None
-    closing_losses: list[Loss] = []
+    notes: Sequence[str] = ()
     if may_edit and get_plan_state(plan) in {PlanState.PLANNED, PlanState.STOPPED}:
         try:
-            prompt, closing_losses = _create_plan_prompt(request, plan, connections, rejected)
+            preview = acting.preview_message_loss(get_request_actor(request), plan)
+            if preview.needs_confirmation or rejected:
+                prompt = create_confirmation_prompt(request, rejected or preview)
+            else:
+                notes = preview.notes
         except ActionRefusedError as error:
             problem = problem or str(error)
     trial = select_running_trials().filter(plan=plan).first()
@@ -229,8 +212,7 @@ def render_plan(
         "review": _find_review_for_plan(plan),
         "prompt": prompt,
         "open": connections,
-        "closes": "close_connections" in request.POST,
-        "closing_losses": closing_losses,
+        "closing_notes": notes,
         "may_edit": may_edit,
         "password_form": NewPasswordForm() if acting.find_user_whose_password_will_change(plan) else None,
         "passwords": sorted((passwords or {}).items()),

@@ -31,6 +31,7 @@ from dashboard.cluster.actions.definitions_run import (
     format_change_count,
     format_object_name,
 )
+from dashboard.cluster.queries.import_access import check_access_changes
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
@@ -84,22 +85,28 @@ def _build_preview(actor: Actor, counter: QueueCounter, vhost: str, differences:
     deletions = sum(difference.status is Status.EXTRA for difference in differences)
     deleted = (f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
     warnings = describe_default_queue_type_changes(counter.calls, _list_vhost_changes(differences))
+    # Only an administrator of the whole broker may import, or see, its users.
+    access = check_access_changes(broker, differences if actor.rights.has_role(Role.ADMINISTRATOR, broker.pk) else ())
+    has_warning = warnings or access.warning or access.notes
     preview = Preview(
         DestructiveAction.IMPORT,
         (broker,),
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {format_change_count(len(differences))}",
         losses=losses,
+        warning=access.warning,
         notes=(
             *(deleted if deletions else ()),
             *warnings,
+            *access.notes,
             *describe_missing_dead_letter_exchanges(counter.calls, steps),
         ),
         undo=describe_what_undo_restores(differences) + effects.describe_unrestorable_objects(),
         # A warning must not stop a script.
-        always=bool(deletions or (warnings and actor.via is ActionSource.PAGE)),
+        always=bool(deletions or access.locks_out or (has_warning and actor.via is ActionSource.PAGE)),
     )
-    return preview if preview.lost_message_count == 0 else replace(preview, typed=vhost or broker.name)
+    is_harmless = preview.lost_message_count == 0 and not access.locks_out
+    return preview if is_harmless else replace(preview, typed=vhost or broker.name)
 
 
 def _list_vhost_changes(differences: Sequence[Difference]) -> list[Step]:
@@ -131,14 +138,19 @@ def start_import(
     if not differences:
         return ImportResult(None, total=0, applied=0, message="Nothing to import.")
     with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
-        allowance = require_confirmation(actor, _build_preview(actor, counter, vhost, differences), consent)
+        preview = _build_preview(actor, counter, vhost, differences)
+        allowance = require_confirmation(actor, preview, consent)
         with _audit_import(actor, broker, vhost, differences, allowance) as entry:
             if len(differences) > MAX_INLINE and on_progress is None:
                 with transaction.atomic():
-                    job = _enqueue_import_job(actor, broker, vhost, differences, allowance, entry.entry_id)
+                    job = _enqueue_import_job(
+                        actor, broker, vhost, differences, allowance, entry.entry_id, preview.warning
+                    )
                     entry.hand_over_to_background_job(job)
                 return job
             runner = StepRunner(broker, entry.entry_id, allowance, counter)
+            # A script doesn't see the preview.
+            runner.notes.append(preview.warning)
             importer = DefinitionsImporter(
                 runner, vhost, differences, sees_whole=actor.rights.can_see_whole_broker(broker.pk)
             )
@@ -196,6 +208,7 @@ def run(running: RunningJob) -> None:
     allowance = Allowance.from_json(running.progress.get("allowance", params["allowance"]))
     with StepRunner(job.broker, job.audit_id, allowance) as runner:
         importer = DefinitionsImporter(runner, params["vhost"], differences, sees_whole=params["sees_whole"])
+        runner.notes.append(params.get("warning", ""))
         importer.position = running.progress.get("position", 0)
         importer.errors = dict(running.progress.get("errors", {}))
         importer.stopped = running.progress.get("stopped", "")
@@ -228,7 +241,13 @@ def _finish_job(running: RunningJob, importer: DefinitionsImporter) -> None:
 
 
 def _enqueue_import_job(
-    actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference], allowance: Allowance, entry_id: int
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    differences: Sequence[Difference],
+    allowance: Allowance,
+    entry_id: int,
+    warning: str,
 ) -> Job:
     rows = [[row.status, row.section.name, row.record, row.current] for row in differences]
     params = {
@@ -238,6 +257,7 @@ def _enqueue_import_job(
         "allowance": allowance.as_json(),
         "sees_whole": actor.rights.can_see_whole_broker(broker.pk),
         "via": actor.via.value,
+        "warning": warning,
     }
     title, source = f"Import {format_change_count(len(differences))}", f"definitions:{broker.pk}:{vhost}"
     try:

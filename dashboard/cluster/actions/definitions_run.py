@@ -16,6 +16,7 @@ from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.cluster.actions.definitions import fetch_definitions_for_comparison
+from dashboard.cluster.queries.import_access import list_permission_steps
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner
 
@@ -78,8 +79,9 @@ class DefinitionsImporter:
         runner, position, first = self.runner, 2 * self.position, batch.differences[0]
         if batch.step is None:
             runner.record_undo(position, batch.label, batch.build_undo_steps())
-            for difference, error in import_records_and_yield_failures(runner.calls.client, batch.differences):
-                self._record_rejected_definition(difference, error)
+            with runner.end_revoked_access(list_permission_steps(batch.differences)):
+                for difference, error in import_records_and_yield_failures(runner.calls.client, batch.differences):
+                    self._record_rejected_definition(difference, error)
             runner.mark_step_done(position)
             return
         # The operation that deletes a user has no undo of its own.
@@ -118,7 +120,7 @@ class DefinitionsImporter:
         """
         sent = [difference for batch in self.batches[: self.position] for difference in batch.differences]
         result = ImportResult(self.runner.entry_id, self.total)
-        notes = [self.stopped]
+        notes = [self.stopped, *self.runner.notes]
         try:
             missing = self._find_unapplied_changes(sent)
         except BrokerError as error:

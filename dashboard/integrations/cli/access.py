@@ -156,22 +156,19 @@ def _apply_edits(transport: AccessTransport, options: Namespace) -> int:
     plan = transport.create_plan(read_plan_file(options.plan))
     for warning in plan["warnings"]:
         print_to_stderr(_describe_finding(warning))
-    _print_preview(transport.preview_plan(plan), close_connections=options.close_connections)
+    _print_preview(transport.preview_plan(plan))
     if options.dry_run:
         print_json(plan)
         return 0
     plan = _apply_and_print_plan(transport, plan)
-    check = plan.get("connection_check") if options.close_connections else None
-    may_keep_access = check is not None and check["still_open"] != []
-    return int(plan["state"] != "applied" or may_keep_access)
+    check = plan["connection_check"]
+    may_keep_access = check and (check["error"] or (options.close_connections and check["still_open"] != []))
+    return int(plan["state"] != "applied" or bool(may_keep_access))
 
 
-def _print_preview(preview: Json, *, close_connections: bool) -> None:
-    if close_connections:
-        for note in preview["notes"]:
-            print_to_stderr(note)
-        for loss in preview["losses"]:
-            print_to_stderr(f"Deletes {loss['kind']} {loss['name']} in vhost {loss['vhost']}. {loss['detail']}")
+def _print_preview(preview: Json) -> None:
+    for note in preview["notes"]:
+        print_to_stderr(note)
     if preview["losses"]:
         print_to_stderr(preview["summary"])
 

@@ -56,7 +56,7 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     edit.add_argument(
         "--close-connections",
         action="store_true",
-        help="also close the affected connections, and exit with 1 if one stays open",
+        help="close all affected connections, not only the revoked ones; exit with 1 if one stays open",
     )
     edit.add_argument(
         "--expected-messages",

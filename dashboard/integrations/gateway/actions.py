@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
+from brokers.access.records import Key, RecordKind
 from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.planning import PeekMethod, needs_policy_consent
@@ -15,6 +16,7 @@ from brokers.messages.queues.facts import fetch_queue_info
 from brokers.messages.reading.memory_budget import count_messages_that_fit
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http.client import BrokerResponse
+from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.models import Broker
 from brokers.timeline.own_changes import delete_affected_object_records, record_affected_object
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
@@ -22,6 +24,8 @@ from dashboard.accounts.rights import Permission, Role
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
+from dashboard.operations.actions.revocations import end_revoked_access
+from dashboard.operations.queries.revocations import list_permission_keys
 
 _PERMISSIONS: Final = {"replay": Permission.REPLAY, "purge": Permission.PURGE, "close": Permission.CLOSE}
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.
@@ -82,8 +86,10 @@ def send_and_audit_broker_request(
                 suspend_collecting(broker.pk, vhost, names["name"])
             if route.action in _REMOVALS:
                 record_affected_object(broker, done.entry_id, route.action, {"vhost": vhost, **names})
-            answer = call()
-            done.detail = f"RabbitMQ answered {answer.status}."
+            notes: list[str] = []
+            with end_revoked_access(broker, _list_permission_keys(route, names, body), done.entry_id, notes.append):
+                answer = call()
+            done.detail = " ".join((f"RabbitMQ answered {answer.status}.", *notes))
             if answer.status >= HTTPStatus.BAD_REQUEST:
                 if answer.status < HTTPStatus.INTERNAL_SERVER_ERROR:
                     delete_affected_object_records(done.entry_id, 0)
@@ -91,6 +97,15 @@ def send_and_audit_broker_request(
     except _FailedError as error:
         return error.answer
     return answer
+
+
+def _list_permission_keys(route: WriteRoute, names: Mapping[str, str], body: Mapping[str, Any]) -> list[Key]:
+    if route.action != "definitions.import":
+        return list_permission_keys([Step(route.action, dict(names))])
+    # RabbitMQ ignores permissions when it imports into one vhost.
+    rows = None if "vhost" in names else body.get("permissions")
+    records = [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
+    return [Key(RecordKind.PERMISSIONS, str(row.get("user")), str(row.get("vhost"))) for row in records]
 
 
 class _FailedError(Exception):

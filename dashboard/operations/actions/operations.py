@@ -35,6 +35,7 @@ from dashboard.operations.queries.effects import (
 )
 from dashboard.operations.queries.losses import DELETES_ON_REQUEST, find_losses, find_side_effect_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.revocations import describe_revocations
 from dashboard.operations.queries.route_losses import describe_missing_dead_letter_exchanges
 
 _CREATING: Final = frozenset({"queue.declare", "exchange.declare", "super_stream.declare", "vhost.set", "user.set"})
@@ -100,11 +101,14 @@ def run(
         with audit_operation(
             actor, broker, operation.name, operation, step.values, **allowance.to_audit_log_details()
         ) as done:
+            runner = StepRunner(broker, done.entry_id, allowance, counter)
             try:
-                row = StepRunner(broker, done.entry_id, allowance, counter).run(0, step)
+                row = runner.run(0, step)
             except UnverifiedChangeError as error:
                 raise outcome_checks.schedule_outcome_check(actor, broker, done, change, error) from error
-            done.detail = add_delivery_limit_warning(f"{_describe_result(change, row)} {ignored}".strip(), [step])
+            done.detail = add_delivery_limit_warning(
+                " ".join(filter(None, (_describe_result(change, row), ignored, *runner.notes))), [step]
+            )
     detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
         detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
@@ -216,6 +220,7 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
     notes += tuple(describe_collected_messages(counter.broker, [step]))
+    notes += tuple(describe_revocations(counter.broker, [step]))
     counted = replace(_build_bare_preview(counter.broker, step, change, find_losses(counter, [step])), notes=notes)
     counted = replace(counted, warning=" ".join(describe_missing_dead_letter_exchanges(counter.calls, [step])))
     drops_messages = any(not loss.is_route for loss in counted.losses)

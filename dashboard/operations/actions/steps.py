@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import Any, Final, Self
 
 from brokers.core import clock
@@ -27,8 +28,10 @@ from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_un
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.preview import Loss
 from dashboard.common.queues.active_replay import check_no_active_replay
+from dashboard.operations.actions.revocations import end_revoked_access
 from dashboard.operations.queries.losses import DELETES_ON_REQUEST, count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.revocations import list_permission_keys
 
 State = AuditStep.State
 # How long a step waits to see its change after a request got no response.
@@ -68,6 +71,8 @@ class StepRunner:
         self.allowance = allowance
         self.counter = counter or QueueCounter(broker, patient=True)
         self.calls: OperationCalls = self.counter.calls
+        # Additions to the result, such as what happened to the connections that lost access.
+        self.notes: list[str] = []
 
     def __enter__(self) -> Self:
         return self
@@ -94,9 +99,10 @@ class StepRunner:
         losses, deleted = self._verify_loss_was_confirmed(step)
         row = self.record_undo(position, change.object_display_name, undo, deleted_messages=deleted, change=change)
         try:
-            self._send_change(change, losses, row)
-        except OutcomeUnknownError as error:
-            self._wait_until_change_is_applied(change, step, row, error)
+            with self.end_revoked_access([step]):
+                self._send_and_wait(change, step, losses, row)
+        except UnverifiedChangeError:
+            raise
         except BrokerError:
             row.delete()
             delete_affected_object_records(self.entry_id, position)
@@ -157,6 +163,9 @@ class StepRunner:
             record_affected_objects(self.broker, self.entry_id, position, change, undo)
         return row
 
+    def end_revoked_access(self, steps: Sequence[Step]) -> AbstractContextManager[None]:
+        return end_revoked_access(self.broker, list_permission_keys(steps), self.entry_id, self.notes.append)
+
     def mark_step_done(self, position: int) -> AuditStep:
         return self._mark_audit_step_done(AuditStep.objects.get(entry=self.entry_id, position=position))
 
@@ -204,6 +213,12 @@ class StepRunner:
         self.allowance.check_losses_within_limits(losses)
         counts = [loss.messages for loss in losses if not loss.is_at_next_requeue]
         return losses, None if None in counts else sum(filter(None, counts))
+
+    def _send_and_wait(self, change: Change, step: Step, losses: Sequence[Loss], row: AuditStep) -> None:
+        try:
+            self._send_change(change, losses, row)
+        except OutcomeUnknownError as error:
+            self._wait_until_change_is_applied(change, step, row, error)
 
     def _send_change(self, change: Change, losses: Sequence[Loss], row: AuditStep) -> None:
         name, record = change.operation.name, change.record or {}
@@ -253,7 +268,8 @@ class StepRunner:
             row.state, row.problem = State.UNKNOWN, _INTERRUPTED
             row.save()
             return row
-        self.calls.send(change)
+        with self.end_revoked_access([step]):
+            self.calls.send(change)
         self._record_changes_in_audit_log(change, row)
         return self._mark_audit_step_done(row)
 

@@ -50,6 +50,7 @@ from dashboard.operations.queries.effects import (
 )
 from dashboard.operations.queries.losses import find_losses
 from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.revocations import describe_revocations
 from dashboard.operations.queries.side_effects import find_side_effects
 
 KIND: Final = "operations.undo"
@@ -103,7 +104,7 @@ def undo_audit_entry(
                 lambda error: failures.explain_broker_error(actor.rights, broker, error),
                 with_undo=False,
             )
-            done.detail = _describe_undo_result(entry, steps, report)
+            done.detail = " ".join((_describe_undo_result(entry, steps, report), *runner.notes))
             if not report.has_fully_succeeded:
                 raise ActionRefusedError(done.detail)
             done.detail = add_delivery_limit_warning(done.detail, steps)
@@ -186,6 +187,7 @@ def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Se
     _refuse_if_objects_changed(counter.calls, entry, undo_steps)
     later = _describe_side_effects_of_undo(counter.calls, steps)
     later += describe_default_queue_type_changes(counter.calls, steps)
+    later += describe_revocations(counter.broker, steps)
     # The request names only an audit log entry, so the messages in a queue that the undo deletes are a side effect.
     deleted = {(step.values["vhost"], step.values["name"]) for step in steps if step.operation in _DELETES_MESSAGES}
     losses = tuple(

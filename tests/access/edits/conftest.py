@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 from urllib.parse import quote
 
@@ -18,6 +19,8 @@ from brokers.access.plans.edits import parse_edits
 from brokers.access.plans.plan_storage import create_access_plan
 from brokers.core import by_broker
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.operations.actions.revocations import close_connections
 from tests.messages.replays.conftest import worker
 from tests.support.messages.dead_letters import register_test_broker
 from tests.support.rabbitmq.brokers import TestBroker
@@ -102,7 +105,7 @@ def apply(plan: Plan, by_whom: str = "tester") -> tuple[Plan, dict[str, str]]:
     """Apply a plan synchronously, and return it with the new passwords."""
     lease = plan_runner.claim_plan(plan, by_whom)
     result = plan_runner.run_plan(plan, lease, lambda *_: None)
-    plan_runner.finish_plan(plan, lease, result.problem)
+    finish_plan(plan, lease, result.problem)
     return plan, result.passwords
 
 
@@ -132,3 +135,8 @@ def describe_plan(plan: Plan) -> str:
     """Return the plan's outcome and steps, for use in assertion messages."""
     rows = plan.steps.values_list("kind", "user", "vhost", "before", "after", "outcome", "detail")
     return "\n".join([plan.detail, *(str(row) for row in rows.order_by("number"))])
+
+
+def finish_plan(plan, lease, problem):
+    close = partial(close_connections, get_command_line_actor(), plan.broker, f"plan {plan.pk}")
+    plan_runner.finish_plan(plan, lease, problem, close, closes_all=False)

@@ -11,7 +11,7 @@ from brokers.access.plans.plan_runner import PlanError
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_preview
 from brokers.access.plans.rollback import create_undo_plan
 from brokers.registry.services import BrokerInput, add_broker
-from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan
+from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan, finish_plan
 
 PASSWORDS = ("pa$$word", "a#b", " with spaces ", "smile 😀 ключ", "quote\"'`\\")
 
@@ -42,7 +42,7 @@ def test_new_user_gets_the_chosen_password_or_none(place: BrokerSandbox) -> None
     user, vhost = place.name("billing"), place.vhost("shop")
     plan = place.plan({"operation": "add_user", "user": user})
     lease = plan_runner.claim_plan(plan, "tester")
-    plan_runner.finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, password="my own").problem)
+    finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, password="my own").problem)
     place.permit(user, vhost)
     assert place.can_sign_in(user, "my own", vhost)
 

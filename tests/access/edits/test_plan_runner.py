@@ -21,7 +21,7 @@ from brokers.core.clock import now_ms
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from dashboard.accounts.models import Role
-from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan
+from tests.access.edits.conftest import BrokerSandbox, apply, describe_plan, finish_plan
 from tests.support.builders import make_broker, make_user
 from tests.support.simulated.cluster import simulated_cluster
 from tests.support.warren.pages import read_html
@@ -41,7 +41,7 @@ def test_plan_preserves_concurrent_changes(any_place: BrokerSandbox) -> None:
             place.permit(user, vhosts[1], read="^theirs$")
 
     lease = plan_runner.claim_plan(plan, "tester")
-    plan_runner.finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
+    finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
     assert plan.state == PlanState.STOPPED, describe_plan(plan)
     assert place.row(user, vhosts[0]) == ROW
     assert place.row(user, vhosts[1]) == {**ROW, "read": "^theirs$"}
@@ -55,7 +55,7 @@ def test_first_edit_is_recorded_in_history(any_place: BrokerSandbox) -> None:
 
 def test_password_change_is_recorded_once(any_place: BrokerSandbox) -> None:
     plan, _ = any_place.apply({"operation": "change_password", "user": any_place.user("billing")})
-    plan_runner.finish_plan(plan, plan_runner.take_over_plan(plan))
+    finish_plan(plan, plan_runner.take_over_plan(plan))
     assert AccessChange.objects.filter(plan=plan).count() == 1
 
 
@@ -69,7 +69,7 @@ def test_resuming_does_not_delete_a_vhost_in_use(any_place: BrokerSandbox) -> No
             raise PlanError("The broker went away.")
 
     lease = plan_runner.claim_plan(plan, "tester")
-    plan_runner.finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
+    finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
     assert plan.state == PlanState.STOPPED, describe_plan(plan)
     (left,) = [name for name in vhosts if place.has_vhost(name)]
     place.real.api("PUT", f"queues/{left}/payments", {"durable": True})
@@ -96,7 +96,7 @@ def test_plan_cannot_resume_if_it_would_remove_new_permissions(any_place: Broker
         raise PlanError("The broker went away.")
 
     lease = plan_runner.claim_plan(plan, "tester")
-    plan_runner.finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
+    finish_plan(plan, lease, plan_runner.run_plan(plan, lease, lambda *_: None, check=check).problem)
     for user, vhost, says in ((gone[0], stays[1], "User"), (stays[0], gone[1], "Vhost")):
         place.permit(user, vhost, read="^payments$")
         with pytest.raises(StalePlanError, match=f"permissions or limits of {says.lower()} .old-.* have changed"):

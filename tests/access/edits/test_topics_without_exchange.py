@@ -10,7 +10,7 @@ import pytest
 from brokers.access.models import PlanState
 from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import EditError
-from tests.access.edits.conftest import BrokerSandbox, describe_plan
+from tests.access.edits.conftest import BrokerSandbox, describe_plan, finish_plan
 
 
 def test_clearing_one_topic_permission_keeps_the_others(place: BrokerSandbox) -> None:
@@ -29,7 +29,7 @@ def test_clearing_one_topic_permission_keeps_the_others(place: BrokerSandbox) ->
         place.plan({**clear, "exchange": ""})
     # Other entries may be added after the plan was checked.
     result = plan_runner.run_plan(alone, lease, lambda *_: None)
-    plan_runner.finish_plan(alone, lease, result.problem)
+    finish_plan(alone, lease, result.problem)
     assert "rabbitmqctl" in alone.steps.get().detail, describe_plan(alone)
     assert exchanges() == {"", "amq.topic"}
     # Clearing all entries deletes them one by one, the one with an empty exchange last.

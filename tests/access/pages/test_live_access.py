@@ -6,7 +6,8 @@ import pytest
 
 from brokers.access.history import record_access_changes
 from brokers.access.models import Plan
-from brokers.access.plans.connection_check import check_connections
+from brokers.access.plans.connection_check import CloseResult, check_connections
+from brokers.access.plans.plan_storage import load_planned_change
 from brokers.access.records import Key, RecordKind
 from brokers.core import clock
 from dashboard.accounts.models import Role
@@ -93,9 +94,9 @@ def test_plan_says_that_its_connections_could_not_be_checked(shop, cluster):
     plan.steps.create(number=1, kind="permissions", user="billing", vhost="shop", before=before, outcome="done")
 
     page = Page.open(signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{shop.pk}/access/plans/{plan.pk}")
-    check = check_connections(plan, None, lambda: None)
+    check = check_connections(shop, map(load_planned_change, plan.steps.all()), lambda *_: CloseResult())
 
     assert "Unknown right now" in page.text
-    assert "Close connections" in page.text
+    assert "Apply 1 change" in page.text
     assert check.still_open is None
     assert check.summary.startswith("Open connections could not be checked.")

@@ -1,4 +1,4 @@
-"""A plan closes the connections that it affects, destroys no more than it showed, and checks afterward."""
+"""A revocation closes the connections that lose their vhost or their queue, and checks afterward."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.warren.pages import Page, signed_in
 
 
 @pytest.mark.gate
-def test_consumers_get_nothing_after_a_revocation_that_closes_connections(feed):
+def test_consumers_get_nothing_after_a_revocation(feed):
     colleague, elsewhere = feed.place.user("colleague"), feed.place.vhost("elsewhere")
     feed.place.permit(colleague, feed.vhost, read=".*")
     feed.place.permit(feed.user, elsewhere)
@@ -27,9 +27,10 @@ def test_consumers_get_nothing_after_a_revocation_that_closes_connections(feed):
     feed.assert_is_reading(early)
     _, page = feed.open_plan()
     assert f"1 connection from {feed.user} to {feed.vhost}" in page.text
+    assert f"Closes 1 connection of {feed.user}" in page.text
     late = feed.connect()
 
-    page = page.press("Apply 1 change", close_connections="1")
+    page = page.press("Apply 1 change")
 
     for client in (early, late):
         feed.assert_gets_nothing(client)
@@ -46,7 +47,7 @@ def test_consumers_get_nothing_after_a_revocation_that_closes_connections(feed):
 @pytest.mark.slow
 def test_connections_that_a_plan_leaves_open_can_be_closed_with_the_permission(any_feed):
     feed, client = any_feed, any_feed.connect()
-    _, page = feed.open_plan()
+    _, page = feed.open_plan({**feed.revocation, "operation": "set_permissions", "write": ""})
 
     page = page.press("Apply 1 change")
 
@@ -66,7 +67,7 @@ def test_connections_that_a_plan_leaves_open_can_be_closed_with_the_permission(a
 
 
 @pytest.mark.slow
-def test_closing_destroys_only_the_queues_that_were_shown(feed):
+def test_closing_names_temporary_queues_and_needs_no_consent_for_them(feed):
     shown = [feed.connect("replies", exclusive=True), feed.connect("events", auto_delete=True)]
     colleague = feed.place.user("colleague")
     feed.place.permit(colleague, feed.vhost, ".*", ".*", ".*")
@@ -74,30 +75,20 @@ def test_closing_destroys_only_the_queues_that_were_shown(feed):
     feed.connect("shared", user=colleague)
     feed.wait_for_statistics(consumers=4)
     _, page = feed.open_plan()
-    assert "Closing deletes 2 queues" in page.text
-    assert "replies This exclusive queue" in page.text
-    assert "events This auto-delete queue" in page.text
+    assert "Closing deletes 2 temporary queues with any messages: events, replies." in page.text
     late = feed.connect("late", exclusive=True)
 
-    page = page.press("Apply 1 change", close_connections="1")
+    page.press("Apply 1 change")
 
-    wait_until(lambda: all(one.close_reason for one in (*shown, sharing)), 10, "the connections close")
-    assert not late.close_reason
-    assert {one["name"] for one in feed.real.api("GET", f"queues/{feed.vhost}")} == {"feed", "other", "shared", "late"}
-    assert "Closing would delete “late”, which the preview didn’t show." in page.text
-    detail = AuditEntry.objects.get(action="connection.close").detail
-    assert detail.endswith("Confirmed the deletion of 2 temporary queues: events, replies.")
-    dialog = page.follow("Close connections…")
-    assert "late This exclusive queue" in dialog.text
-    dialog.press("Close 1 connection")
-    wait_until(lambda: late.close_reason, 10, "the last connection closes")
+    wait_until(lambda: all(one.close_reason for one in (*shown, sharing, late)), 10, "the connections close")
+    assert {one["name"] for one in feed.real.api("GET", f"queues/{feed.vhost}")} == {"feed", "other", "shared"}
 
 
 @pytest.mark.slow
 def test_a_job_closes_connections_but_spares_messages_that_arrived_later(any_feed, monkeypatch):
     feed = any_feed
     monkeypatch.setattr(plans, "AT_ONCE", 1)
-    client, plan = feed.connect(), feed.place.plan(feed.revocation)
+    client, plan = feed.connect(), feed.place.plan({**feed.revocation, "operation": "set_permissions", "write": ""})
     with pika.BlockingConnection(feed.build_parameters()) as owner:
         channel = owner.channel()
         channel.confirm_delivery()
@@ -106,13 +97,13 @@ def test_a_job_closes_connections_but_spares_messages_that_arrived_later(any_fee
         assert [(one["name"], one["messages"]) for one in preview["losses"]] == [("inbox", 0)]
         result = feed.apply_by_api(plan, close_connections=True, confirmation=preview["confirmation"])
         assert result["state"] == "applying"
-        channel.basic_publish("", "inbox", b"order")
+        with feed.real.connect(feed.vhost) as publisher:
+            publisher.channel().basic_publish("", "inbox", b"secret")
         plan.refresh_from_db()
 
         run_job_inline(plan.job)
 
-        feed.place.permit(feed.user, feed.vhost, read="^inbox$")
-        assert channel.basic_get("inbox")[2] == b"order"
+        assert channel.basic_get("inbox")[2] == b"secret"
     feed.assert_gets_nothing(client)
     check = feed.api.get(f"{feed.access}/plans/{plan.pk}")["connection_check"]
     assert (check["closed"], len(check["still_open"])) == (1, 1)
@@ -165,10 +156,10 @@ def test_command_closes_a_client_that_never_responds(feed, tmp_path):
     file, output, errors = tmp_path / "plan.json", io.StringIO(), io.StringIO()
     file.write_text(json.dumps([feed.revocation]))
 
-    call_command("access", "apply", feed.place.broker.name, file, "--close-connections", stdout=output, stderr=errors)
+    call_command("access", "apply", feed.place.broker.name, file, stdout=output, stderr=errors)
 
     assert feed.publish() == 0
-    assert "Deletes queue inbox" in errors.getvalue()
+    assert "temporary queue with any messages: inbox" in errors.getvalue()
     check = json.loads(output.getvalue())["connection_check"]
     assert (check["closed"], check["still_open"]) == (1, [])
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
@@ -179,7 +170,9 @@ def test_command_closes_a_client_that_never_responds(feed, tmp_path):
 def test_an_undone_plan_no_longer_offers_to_close(any_feed):
     feed = any_feed
     feed.connect()
-    applied = feed.open_plan()[1].press("Apply 1 change")
+    applied = feed.open_plan({**feed.revocation, "operation": "set_permissions", "write": ""})[1].press(
+        "Apply 1 change"
+    )
     assert "Close connections…" in applied.links
 
     applied.press("Undo 1 change…").press("Apply 1 change")
@@ -188,16 +181,16 @@ def test_an_undone_plan_no_longer_offers_to_close(any_feed):
 
 
 @pytest.mark.slow
-def test_remote_command_closes_connections_only_on_request(any_feed, live_server, monkeypatch, tmp_path):
+def test_remote_command_closes_other_connections_only_on_request(any_feed, live_server, monkeypatch, tmp_path):
     feed, client, file = any_feed, any_feed.connect(), tmp_path / "plan.json"
     monkeypatch.setenv("WARREN_URL", live_server.url)
     monkeypatch.setenv("WARREN_TOKEN", feed.api.token)
     command = ["access", "apply", feed.place.broker.name, str(file)]
 
-    file.write_text(json.dumps([{**feed.revocation, "operation": "set_permissions", "read": ""}]))
+    file.write_text(json.dumps([{**feed.revocation, "operation": "set_permissions", "write": ""}]))
     assert run_command_if_remote(command) == 0
     feed.assert_is_reading(client)
 
-    file.write_text(json.dumps([feed.revocation]))
+    file.write_text(json.dumps([{**feed.revocation, "operation": "set_permissions", "configure": ""}]))
     assert run_command_if_remote([*command, "--close-connections"]) == 0
     feed.assert_gets_nothing(client)

@@ -12,6 +12,7 @@ from django.core.management import call_command
 from brokers.access.definitions import fetch_users_and_permissions
 from brokers.access.live_reading import fetch_live_access
 from brokers.detection.detectors.permissions import find_permission_problems
+from dashboard.access.queries import permission_cache
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
 from tests.support.traffic.stream_reader import StalledStream
@@ -23,16 +24,16 @@ pytestmark = pytest.mark.slow
 CONSUMING = ("revoked_access", "critical", ["feed"])
 
 
-def test_audit_lists_a_consumer_that_a_plan_left_open(feed):
+def test_audit_lists_a_consumer_that_was_revoked_outside_warren(feed):
     client = feed.connect()
     feed.wait_for_statistics(consumers=1)
     assert not feed.list_readers()[feed.user]["live"]
     review = feed.api.call("POST", f"{feed.access}/reviews", {"name": "Q4", "vhost": feed.vhost}).json()
 
-    result = feed.apply_by_api(feed.place.plan(feed.revocation))
+    feed.real.api("DELETE", f"permissions/{feed.vhost}/{feed.user}")
+    permission_cache.forget(feed.place.broker.pk)
 
     feed.assert_is_reading(client)
-    assert [one["user"] for one in result["connection_check"]["still_open"]] == [feed.user]
     assert feed.list_findings() == [CONSUMING]
     reader = feed.list_readers()[feed.user]
     assert (reader["live"], reader["certain"]) == (True, True)
@@ -120,8 +121,11 @@ def test_stream_consumers_are_listed(feed):
     stream = StalledStream(replace(feed.real, username=feed.user, password="first"), feed.vhost, "log", "group")
     stream.start()
     try:
-        plan = feed.place.plan({**feed.revocation, "operation": "set_permissions", "read": "^feed$"})
-        feed.apply_by_api(plan)
+        feed.place.permit(feed.user, feed.vhost, ".*", ".*", "^feed$")
+        permission_cache.forget(feed.place.broker.pk)
         wait_until(lambda: ("revoked_access", "critical", ["log"]) in feed.list_findings(), 40, "the finding appears")
+        feed.place.permit(feed.user, feed.vhost, ".*", ".*", ".*")
+        plan = feed.place.plan({**feed.revocation, "operation": "set_permissions", "read": "^feed$"})
+        assert feed.apply_by_api(plan)["connection_check"]["closed"] == 1
     finally:
         stream.stop()

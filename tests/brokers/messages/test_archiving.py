@@ -222,7 +222,7 @@ def test_temporary_objects_are_removed_after_a_crash(broker: TestBroker, vhost: 
     with queue_lock.lock_queue(here, vhost, "dlq") as hold:
         hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, fetch_queue_info(here, vhost, "dlq", 1))
         [policy] = [one for one in broker.api("GET", f"policies/{vhost}") if one["name"] != "short"]
-        assert policy["definition"]["max-length"] == 9
+        assert policy["definition"]["max-length"] == 9 + 100_000
         killed = connect(address, "Warren tests: killed")
         receive_unacked(killed, "dlq", 2)
         killed.abort()

@@ -177,6 +177,8 @@ def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
     names.clear()
 
     page = submit(admin, shop, vhost="", source=f"copy:{backup.pk}").press("Import")
+    assert "RabbitMQ has no tag custom" in page.text
+    page = page.press("Import")
     assert "changes applied." in page.text
     assert broker_state(names) == expected
     downloaded = admin.get(f"/brokers/{shop.pk}/definitions/export", {"backup": backup.pk}).json()

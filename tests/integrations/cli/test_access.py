@@ -141,7 +141,7 @@ def test_passwords_are_printed_if_waiting_for_a_long_plan_fails(tmp_path, capsys
         raise CliError("Warren is unavailable.")
 
     warren = Mock(poll_job_status=poll)
-    warren.post.side_effect = [plan, {"preview": {"losses": []}}, plan | passwords]
+    warren.post.side_effect = [plan, {"preview": {"losses": [], "notes": []}}, plan | passwords]
     flags = {"dry_run": False, "close_connections": False, "expected_messages": None}
     with pytest.raises(CliError, match="unavailable"):
         access.run(warren, Namespace(verb="apply", broker="shop", plan=str(file), **flags))

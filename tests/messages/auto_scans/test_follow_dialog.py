@@ -35,7 +35,7 @@ def open_dialog(site, user, queue=QUEUE, **options):
 
 
 def list_policies(site):
-    return site.server.api("GET", f"policies/{site.vhost}")
+    return site.server.api("GET", f"operator-policies/{site.vhost}")
 
 
 @pytest.mark.gate

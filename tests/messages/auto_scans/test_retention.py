@@ -27,6 +27,9 @@ pytestmark = pytest.mark.slow
 
 def set_ttl(site, ttl_ms, kind="policies"):
     definition = {"max-length": 1000} | ({"message-ttl": ttl_ms} if ttl_ms else {})
+    if kind == "operator-policies":
+        # It overrides Warren's operator policy.
+        definition["delivery-limit"] = 10**9
     body = {"pattern": "dlq", "apply-to": "queues", "definition": definition}
     site.server.api("PUT", f"{kind}/{site.vhost}/dead-letters", body)
 

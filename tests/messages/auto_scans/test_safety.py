@@ -59,7 +59,9 @@ def test_a_limit_that_is_set_after_scheduling_blocks_scans_until_it_is_removed(b
     site.publish("a.dlq", 3)
     site.poll()
     site.run_due_scans()
-    assert ("limit of 20. Remove the limit with a policy" in explain(site, "a.dlq")) == (broker.release >= (4, 0))
+    assert ("limit of 20. Remove the limit with an operator policy" in explain(site, "a.dlq")) == (
+        broker.release >= (4, 0)
+    )
     (job,) = site.schedule(clock.DAY_MS)
     broker.api("PUT", policy, {"pattern": "dlq", "definition": {"delivery-limit": 1}})
     assert run_job_inline(job).state == "cancelled"
