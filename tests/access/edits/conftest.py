@@ -137,6 +137,6 @@ def describe_plan(plan: Plan) -> str:
     return "\n".join([plan.detail, *(str(row) for row in rows.order_by("number"))])
 
 
-def finish_plan(plan, lease, problem):
+def finish_plan(plan, lease, problem=""):
     close = partial(close_connections, get_command_line_actor(), plan.broker, f"plan {plan.pk}")
     plan_runner.finish_plan(plan, lease, problem, close, closes_all=False)

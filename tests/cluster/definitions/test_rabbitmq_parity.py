@@ -178,7 +178,7 @@ def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
 
     page = submit(admin, shop, vhost="", source=f"copy:{backup.pk}").press("Import")
     assert "RabbitMQ has no tag custom" in page.text
-    page = page.press("Import")
+    page = page.press(page.text.partition("?")[0])
     assert "changes applied." in page.text
     assert broker_state(names) == expected
     downloaded = admin.get(f"/brokers/{shop.pk}/definitions/export", {"backup": backup.pk}).json()
