@@ -20,7 +20,7 @@ from brokers.topology.retry_policies import RetryRefusedError
 from brokers.topology.retry_trial import plan_temporary_retry_setup
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.common.confirmations.contract import NO_CONSENT
+from dashboard.common.confirmations.contract import Consent
 from dashboard.operations.actions.undo import undo_audit_entry
 from dashboard.topology import actions as retries
 from tests.support.builders import make_broker, make_user
@@ -259,7 +259,7 @@ def test_failed_message_is_retried_then_dead_lettered_once(
     while time.monotonic() < deadline and not _count(channel, "work.dlq"):
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
-    undone = undo_audit_entry(get_command_line_actor(), row, made.entry_id, NO_CONSENT)
+    undone = undo_audit_entry(get_command_line_actor(), row, made.entry_id, Consent(expected_messages=1))
     assert ("work.dlq is kept" if delayed else "work.retry… are kept") in undone.detail
     assert "rejected messages are dropped from now on" in undone.detail
     assert broker.api("GET", f"policies/{vhost}") == []
