@@ -46,7 +46,7 @@ class MaskingRuleForm(Form):
 class MaskingTestForm(Form):
     """The form for testing the masking rules on a sample message body."""
 
-    sample = Text("Sample body", rows=6, required=True, max_length=100_000, example='{"email": "ada@example.com"}')
+    sample = Text("Sample body", rows=6, required=True, max_length=100_000, example='{"password": "hunter2"}')
 
 
 class _MultipleFileInput(forms.FileInput):
