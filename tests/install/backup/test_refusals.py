@@ -146,12 +146,13 @@ def test_full_disk_aborts_backup_and_restore_cleanly(
     filled: str, empty: str, backup: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with use_database(empty) as here:
+        before = dump_tables(here)
         with here.cursor() as cursor:
             pages = cursor.execute("PRAGMA page_count").fetchone()[0]
             cursor.execute(f"PRAGMA max_page_count = {pages + 1}")
         with pytest.raises(CommandError, match=r"Nothing was restored.*database or disk is full"):
             call_command("restore", str(backup))
-        assert not any(dump_tables(here).values())
+        assert dump_tables(here) == before
     monkeypatch.setattr(databases, "_NEW_FILE", "PRAGMA max_page_count = 30")
     with (
         use_database(filled),
