@@ -62,7 +62,7 @@ def can_sign_in(site: Site, user: str, password: str) -> bool:
 
 
 def test_importing_a_user_without_a_password_hash_keeps_the_password(site, user, run_import):
-    for tag, more in (("management", {}), ("monitoring", {"hashing_algorithm": "rabbit_password_hashing_sha512"})):
+    for tag, more in (("billing", {}), ("shipping", {"hashing_algorithm": "rabbit_password_hashing_sha512"})):
         run_import({"users": [{"name": user, "tags": [tag], **more}]})
         assert site.rabbit.api("GET", f"users/{user}")["tags"] == [tag]
         assert can_sign_in(site, user, "secret")
