@@ -37,7 +37,12 @@ def run_import(request, site: Site, tmp_path):
         if "must be" in read_html(compared) or not rows:
             return read_html(compared)
         fields = {"vhost": vhost, "upload": compared.context["upload"], "import": "1"}
-        return read_html(client.post(url, fields | {row.checkbox_name: "1" for row in rows}, follow=True))
+        fields |= {row.checkbox_name: "1" for row in rows}
+        answer = client.post(url, fields, follow=True)
+        # The page also asks about changes to a user's access, which lose no messages.
+        if (prompt := answer.context.get("prompt")) and not prompt.preview.losses:
+            answer = client.post(url, {**fields, "confirmation": prompt.token}, follow=True)
+        return read_html(answer)
 
     return run
 
