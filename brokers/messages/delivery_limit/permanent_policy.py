@@ -51,7 +51,7 @@ class LimitPolicyPlan:
     - `policy` is the policy to save, or None if there is nothing to do. It is an operator policy, unless it updates an
       outdated `copy`.
     - `copy` is the regular policy with which Warren 1.3 or earlier removed the limit, and `source` is what it copied.
-    - `alternative` is the command for a regular policy that an operator can manage instead.
+    - `own_policy` is a regular policy that an operator can manage instead.
     - `can_apply` is false if Warren may not save the policy. Show `command` instead.
     """
 
@@ -60,7 +60,7 @@ class LimitPolicyPlan:
     policy: Policy | None = None
     copy: Policy | None = None
     source: Policy | None = None
-    alternative: str = ""
+    own_policy: Policy | None = None
     can_apply: bool = False
 
     @property
@@ -76,6 +76,10 @@ class LimitPolicyPlan:
     @property
     def command(self) -> str:
         return format_command(self.policy, operator=self.is_operator_policy) if self.policy else ""
+
+    @property
+    def alternative(self) -> str:
+        return format_command(self.own_policy, operator=False) if self.own_policy else ""
 
     @property
     def remedy(self) -> str:
@@ -100,7 +104,7 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
             return LimitPolicyPlan(LimitPolicyState.APPLIED, detail)
         return LimitPolicyPlan(LimitPolicyState.NOT_NEEDED, f"{queue.name} has no delivery limit.")
     obstacle = find_reason_to_keep_limit(queue, info.policies, info.policy) or obstacle
-    alternative = "" if obstacle else _format_own_policy_command(info, info.policy)
+    own_policy = None if obstacle else _build_own_policy(info, info.policy)
     obstacle = obstacle or find_conflict(queue, info.policies, info.policy)
     policy = None if obstacle else _build_policy_for_queue(info)
     if is_saved or info.policies.get_policy(name):
@@ -113,7 +117,7 @@ def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyP
         state = LimitPolicyState.OFFERED
         limit = info.facts.delivery_limit
         detail = f"{queue.name} has a delivery limit of {limit:,}, so a requeue can destroy its messages."
-    return LimitPolicyPlan(state, detail.strip(), policy, alternative=alternative)
+    return LimitPolicyPlan(state, detail.strip(), policy, own_policy=own_policy)
 
 
 def _plan_handover(info: facts.QueueInfo, copy: Policy) -> LimitPolicyPlan:
@@ -122,12 +126,12 @@ def _plan_handover(info: facts.QueueInfo, copy: Policy) -> LimitPolicyPlan:
         definition = get_copied_settings(source) | {DELIVERY_LIMIT: copy.keys.get(DELIVERY_LIMIT, UNREACHABLE_LIMIT)}
         updated = msgspec.structs.replace(copy, definition=definition)
         return LimitPolicyPlan(LimitPolicyState.OUTDATED, describe_outdated_copy(copy, source), updated, copy, source)
-    alternative = _format_own_policy_command(info, source)
+    own_policy = _build_own_policy(info, source)
     if conflict := find_conflict(info.record, info.policies, source):
         detail = f"The policy {copy.name} removes the delivery limit until the queue is empty. {conflict}"
-        return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, None, copy, source, alternative)
+        return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, None, copy, source, own_policy)
     policy = _build_policy_for_queue(info)
-    return LimitPolicyPlan(LimitPolicyState.OFFERED, describe_copy(copy), policy, copy, source, alternative)
+    return LimitPolicyPlan(LimitPolicyState.OFFERED, describe_copy(copy), policy, copy, source, own_policy)
 
 
 def find_source(policies: VhostPolicies, copy: Policy) -> Policy | None:
@@ -194,17 +198,16 @@ def _build_policy_for_queue(info: facts.QueueInfo) -> Policy:
     return build_operator_policy(queue.vhost, build_limit_policy_name(queue.name), [queue.name], info.facts.version)
 
 
-def _format_own_policy_command(info: facts.QueueInfo, regular: Policy | None) -> str:
-    """Return the command for a regular policy that removes the limit, and keeps the queue's other settings.
+def _build_own_policy(info: facts.QueueInfo, regular: Policy | None) -> Policy:
+    """Return a regular policy that removes the limit, and keeps the queue's other settings.
 
     Adding the key to the queue's policy would also remove the limit of the work queues that it matches, and make
     RabbitMQ ignore it for classic queues. So this policy, too, matches only the one queue.
     """
     policy = _build_policy_for_queue(info)
-    own = msgspec.structs.replace(
+    return msgspec.structs.replace(
         policy,
         name=f"unlimited-{policy.name.removeprefix(LIMIT_POLICY_PREFIX)}",
         priority=regular.priority + 1 if regular else 1,
         definition=get_copied_settings(regular) | policy.keys,
     )
-    return format_command(own, operator=False)

@@ -45,6 +45,8 @@ class Verdict:
 
     obstacle: Obstacle | None = None
     sets_policy: bool = False
+    # Whether the remedy is a policy that Warren can't set.
+    needs_own_policy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,15 +190,15 @@ class _Checker:
 
     def _judge(self, info: facts.QueueInfo, find_obstacle: Callable[[facts.QueueInfo], Obstacle | None]) -> Verdict:
         plan = plan_limit_policy(info)
-        if info.facts.delivery_limit is None or plan.policy is None:
+        if info.facts.delivery_limit is None or plan.own_policy is None:
             return Verdict(find_obstacle(info))
         if obstacle := find_obstacle(replace(info, facts=replace(info.facts, delivery_limit=None))):
             return Verdict(obstacle)
-        if self._allow_policy and self._can_set_policies:
+        can_apply = plan.policy is not None and self._can_set_policies
+        if self._allow_policy and can_apply:
             return Verdict(sets_policy=True)
         obstacle = find_obstacle(info)
-        if obstacle and not self._can_set_policies:
-            remedy = f"{CANNOT_APPLY} Remove the limit yourself: {plan.command}"
-            remedy += f" Or maintain a regular policy for this queue alone: {plan.alternative}"
-            return Verdict(Obstacle(obstacle.reason, remedy))
-        return Verdict(obstacle)
+        if obstacle is None or can_apply:
+            return Verdict(obstacle)
+        remedy = f"{CANNOT_APPLY} Remove the limit yourself: {plan.command}" if plan.policy else plan.remedy
+        return Verdict(Obstacle(obstacle.reason, remedy), needs_own_policy=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from http import HTTPStatus
 from typing import Any
 
@@ -16,6 +17,7 @@ from brokers.core.text.queue_links import build_dead_letters_url
 from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.messages.delivery_limit.permanent_policy import CANNOT_APPLY, LimitPolicyPlan, LimitPolicyState
 from brokers.messages.queues.facts import can_set_operator_policies
+from brokers.rabbitmq.management.structs import Policy
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import (
@@ -123,11 +125,22 @@ def _build_context(request: HttpRequest, broker: Broker, queue: VisibleQueue) ->
         plan = preview_limit_policy(get_request_actor(request), broker, queue.vhost, queue.name)
     except ActionRefusedError as error:
         return context | {"error": str(error)}
+    if plan.own_policy:
+        context["own_policy_url"] = _build_policy_form_url(broker, plan.own_policy)
     return context | {
         "plan": plan,
         "settings": _compare_settings(plan),
         "missing_access": describe_missing_access(plan),
     }
+
+
+def _build_policy_form_url(broker: Broker, policy: Policy) -> str:
+    """Hosted brokers have no rabbitmqctl."""
+    names = ("vhost", "name", "pattern", "apply_to", "priority")
+    settings = {"key": list(policy.keys), "value": [json.dumps(value) for value in policy.keys.values()]}
+    return reverse(
+        "pages:policy_edit", args=[broker.pk], query={name: getattr(policy, name) for name in names} | settings
+    )
 
 
 def _compare_settings(plan: LimitPolicyPlan) -> list[tuple[str, object, object]]:

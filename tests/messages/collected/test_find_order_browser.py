@@ -77,6 +77,11 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
     wait_until(lambda: read_queue().get("total") == total, PATIENCE_S, "Warren polls the queue")
     assert read_queue()["type"] == "quorum"
     sign_in_page(page, server)
+    # This profile forbids changes to operator policies, so an administrator sets a policy once.
+    page.goto(f"{server.url}/brokers/1/dead-letters/limit-policy?vhost={shop.vhost}&name={DLQ}")
+    page.get_by_role("link", name="Open it in the policy form…").click()
+    page.get_by_role("button", name="Save", exact=True).click()
+    expect(page.get_by_text(f"unlimited-{DLQ} was saved")).to_be_visible()
     page.add_init_script(COUNT_CLICKS)
     page.goto(server.url)
     dialog = page.locator("#dialog")
@@ -87,7 +92,6 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         page.keyboard.type(f"order_id:{orders[-3]}\n")
         expect(page.get_by_text(f"{total:,} messages were not searched")).to_be_visible()
         page.get_by_role("link", name="Follow…").click()
-        dialog.get_by_role("checkbox", name="Remove the delivery limit").check()
         dialog.get_by_role("button", name="Start moving messages").click()
         expect(page.get_by_text("This page updates by itself")).to_be_visible()
         hit = page.locator(".result", has_text=orders[-3])
@@ -106,7 +110,6 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         )
         wait_until(lambda: read_queue().get("collected") == total - len(orders), 60, "the poll counts the rest")
     expect(page.locator("#main")).to_contain_text(f"{len(orders):,} sent, none failed again")
-    # One click confirms the policy, which is never preselected.
-    assert clicks <= 7
+    assert clicks <= 6
     assert handler.processed == Counter(orders)
     assert shop.count(DLQ) == shop.count("work") == 0

@@ -101,7 +101,7 @@ def test_policy_that_is_set_during_a_scan_destroys_nothing(incident, monkeypatch
     monkeypatch.setattr(read._Read, "_receive", receive_then_override)
     incident.run_due_scans(clock.DAY_MS)
     assert "top" in incident.fetch_policies()
-    if incident.server.release >= (4, 3):
+    if incident.server.release >= (4, 3) or "delivery-limit" not in definition:
         incident.assert_intact("dead")
     else:
         assert [read_body(row) for row in get_stored_messages().order_by("pk")] == list(map(build_body, range(COUNT)))
@@ -136,7 +136,10 @@ def test_own_policy_is_suggested_if_an_operator_policy_cant_help(incident, kind,
     assert plan["alternative"] in incident.post(f"{incident.api_url}/limit-policy").json()["detail"]
     assert plan["alternative"] in open_notice(incident).follow("Remove delivery limit…").text
 
-    incident.run_command(plan["alternative"])
+    follow = Page.open(
+        incident.client, "/settings/automatic-scans/add", broker=incident.broker.pk, vhost=incident.vhost, name="dead"
+    )
+    follow.follow("Remove the limit yourself…").follow("Open it in the policy form…").press("Save")
     queues = incident.server.api("GET", f"queues/{incident.vhost}?disable_stats=true")
     assert [queue["name"] for queue in queues if queue["policy"] == "unlimited-dead"] == ["dead"]
     incident.run_due_scans(clock.DAY_MS)
