@@ -68,7 +68,7 @@ _PATTERNS = dict.fromkeys(("configure", "write", "read"), ".*")
 _RUNNING = {"vhost": VHOST, "node": NODE, "state": "running"}
 _TO_QUEUE = {"destination": QUEUE, "destination_type": "queue", "properties_key": "%23"}
 _LISTS = {
-    "vhosts": [{"name": VHOST}, {"name": "mine"}],
+    "vhosts": [{"name": VHOST, "tracing": True}, {"name": "mine"}],
     "users": [{"name": name, "tags": ""} for name in (USER, "classified-revoked", "app")],
     "permissions": [{"user": USER, "vhost": VHOST, **_PATTERNS}, {"user": "app", "vhost": "mine", **_PATTERNS}],
     "queues": [{"name": QUEUE, "type": "classic", "durable": True, "arguments": {}, "messages": COUNT, **_RUNNING}],
