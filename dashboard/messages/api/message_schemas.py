@@ -128,6 +128,7 @@ class Looked(Schema):
 
     messages: list[SeenMessage]
     plan: LookPlan
+    archived: int = Field(description="How many messages were moved to the archive, including any that aren't listed.")
     fewer: str = Field(description="Why fewer messages were returned than requested. Empty if all were returned.")
     collected_note: str = Field(description="Where the other messages are, if Warren collects the queue.")
 

@@ -90,6 +90,7 @@ def peek_messages(
             "plan": shapes.serialize_peek_plan(
                 reading.plan, reading.facts, queue, find_leftover_temporary_policy(broker, place, queue)
             ),
+            "archived": reading.archived,
             "fewer": reading.fewer,
             "collected_note": describe_collected(broker.pk, place, queue, PEEK_ADVICE),
         }

@@ -65,7 +65,7 @@ class Warren:
         path = f"{self._queues}/{queue}/messages?count={count}&allow_policy={allow_policy}"
         if answer := self._call("GET", path, read="peek"):
             self.reads["peek"] += bool(answer["messages"])
-            self.reported["peek"] += sum(bool(message["inbox_id"]) for message in answer["messages"])
+            self.reported["peek"] += answer["archived"]
 
     def scan(self, queue: str) -> None:
         self._call("POST", f"{self._queues}/{queue}/scan", read="scan")
