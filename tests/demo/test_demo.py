@@ -130,6 +130,11 @@ def test_demo_publishes_with_and_without_confirms(demo: DashboardServer, folder:
     assert found["clickstream"] is False
 
 
+def test_demo_queue_of_the_tour_can_be_watched_live(demo: DashboardServer, folder: Path) -> None:
+    wait_for_condition(folder, BROKER, Condition.LIVE, 120, lambda: demo.log[-4000:])
+    assert '"routing_key"' in demo.manage("messages", "tail", BROKER, "shop", "orders.notify", "--count=1")
+
+
 def test_demo_rejects_messages_into_a_dead_letter_queue(demo: DashboardServer, folder: Path) -> None:
     wait_until(
         lambda: fetch_from_rabbitmq(folder, "queues/shop/payments.webhook.dlq").get("messages", 0) > 0,

@@ -6,13 +6,16 @@ import msgspec
 import pytest
 
 from brokers.core.clock import now_s
+from brokers.messages.archive.safety_copies import store_safety_copies
 from brokers.messages.content.models import MaskingRule
 from brokers.messages.tap.firehose import TapTarget
 from brokers.rabbitmq.amqp.channel import Delivery
 from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.rights import Role
 from dashboard.messages.actions.tap import TapRequest, TapSession
 from dashboard.messages.views import tap_viewer
-from tests.support.builders import make_broker
+from tests.support.builders import make_broker, make_user
+from tests.support.warren.pages import signed_in
 
 pytestmark = pytest.mark.django_db
 
@@ -68,3 +71,12 @@ def test_message_text_stays_text(session):
     (message,) = tap_viewer.TapViewer(session).build_update("", is_paused=False)["messages"]
     assert "<img" not in message["row"] + message["card"]
     assert "&lt;img src=y&gt;" in message["row"]
+
+
+def test_safety_copy_of_a_1_3_tap_still_opens():
+    broker = make_broker("shop")
+    note = "Kept by a live tap, and possibly a duplicate. To deliver it, replay it from the archive."
+    store_safety_copies(broker, "/", "work", [(Delivery(0, False, b"orders", b"k", b"\0\0", b"kept"), note)], "ada")
+    query = {"vhost": "/", "queue": "work", "safety_copies": True}
+    listed = signed_in(make_user("root", Role.ADMINISTRATOR)).get(f"/api/v1/brokers/{broker.pk}/inbox", query).json()
+    assert [(one["body"], one["note"]) for one in listed["items"]] == [("kept", note)]
