@@ -122,4 +122,29 @@ BREAKS: tuple[Break, ...] = (
         "`allow_policy` means the same for every peek",
         unrecorded="No scenario reads a long quorum queue, or runs on an untested RabbitMQ.",
     ),
+    Break(
+        "Following uses an operator policy, instead of a copy of your policy",
+        unrecorded="No scenario removes a delivery limit.",
+    ),
+    Break(
+        "Watching a queue or exchange requires tracing",
+        names=(
+            Name("live", "message tap_start default skip_risky_routes: False", ""),
+            Name("live", "message tap_start takes skip_risky_routes: boolean", ""),
+        ),
+    ),
+    Break("Revoking access closes connections", unrecorded="No scenario revokes a connected user."),
+    Break(
+        "Losing messages as a side effect needs consent",
+        unrecorded="No scenario publishes to a full queue, lowers a limit or removes a dead-letter route.",
+    ),
+    Break(
+        "An import with an argument of the wrong type applies nothing",
+        unrecorded="No scenario imports an invalid argument.",
+    ),
+    Break("Imports keep omitted passwords", unrecorded="No scenario imports a user without a password."),
+    Break("Credentials and card numbers are masked by default", unrecorded="No scenario's message has a credential."),
+    Break("An export that would mask a value fails", unrecorded="No scenario exports a message with masks."),
+    Break("Archiving requires the permission to replay", unrecorded="The scenarios archive as an administrator."),
+    Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
 )
