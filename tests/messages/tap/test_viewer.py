@@ -73,6 +73,7 @@ def test_message_text_stays_text(session):
     assert "&lt;img src=y&gt;" in message["row"]
 
 
+@pytest.mark.django_db(transaction=True)
 def test_safety_copy_of_a_1_3_tap_still_opens():
     broker = make_broker("shop")
     note = "Kept by a live tap, and possibly a duplicate. To deliver it, replay it from the archive."
