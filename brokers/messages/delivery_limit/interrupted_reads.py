@@ -98,6 +98,8 @@ def describe_leftovers(broker: Broker, vhost: str, queue: str, *, is_empty: bool
     if not is_empty and UnlimitedQueue.objects.filter(**place, is_kept=True).exists():
         name = build_limit_policy_name(queue)
         notes.append(f"Messages may now be over their delivery limit, so the policy {name} stays while they wait.")
+    elif not is_empty and QueueHold.objects.filter(**place, interruptions__gt=0).exists():
+        notes.append("If the queue has a delivery limit, remove it before another client requeues these messages.")
     return " ".join(notes)
 
 

@@ -47,6 +47,7 @@ from brokers.registry.models import Broker
 
 # The maximum total size of the bodies that a peek keeps in memory.
 BYTES_AT_MOST = 64 << 20
+AT_DELIVERY_LIMIT = "This message was at its delivery limit, so requeuing would have destroyed it."
 _READ_AT_MOST_S = HELD_AT_MOST_S * 0.75
 # The time limit for a job that can be canceled, if no consumer is waiting for the messages.
 _JOB_READ_AT_MOST_S = 600
@@ -279,9 +280,7 @@ class _PeekRun:
             reader.keep_unacked(consumer, (message.tag,))
             self.held_count += 1
         else:
-            note = self.hold.build_archive_note(
-                message, "This message was at its delivery limit, so requeuing would have destroyed it."
-            )
+            note = self.hold.build_archive_note(message, AT_DELIVERY_LIMIT)
             rows = storage.store_messages(self.broker, self.vhost, self.queue, [message], self.by_whom, [note])
             reader.acknowledge(consumer, [message.tag])
             archive_id = rows[0].pk

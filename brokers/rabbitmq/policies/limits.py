@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies.copies import is_own_policy
-from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.policies.derived import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policies.policy import (
     does_pattern_match_name,
     find_matching_policy,
@@ -80,6 +80,10 @@ def _is_own(policy: Policy) -> bool:
     return is_own_policy(policy.name, policy.pattern)
 
 
+def _removes_limit(policy: Policy) -> bool:
+    return _is_own(policy) or policy.keys.get(DELIVERY_LIMIT) in (-1, UNREACHABLE_LIMIT)
+
+
 def _find_lowered_limits(
     vhost: str,
     queues: Iterable[Mapping[str, Any]],
@@ -115,8 +119,8 @@ def _find_lowered_limits(
         for name in names:
             candidates[name][key] = policies[key]
     before = {name: _compute_possible_limits(by_name[name], candidates[name], version) for name in touched}
-    # A lower delivery limit drops nothing by itself. It counts only if Warren's reads have relied on having none.
-    unlimited = {name for name in touched if any(map(_is_own, candidates[name].values()))}
+    # A lower delivery limit drops nothing by itself. It counts only if a policy has let the counts rise.
+    unlimited = {name for name in touched if any(map(_removes_limit, candidates[name].values()))}
     tightened: dict[str, dict[str, float]] = defaultdict(dict)
     for edit, names in zip(edits, new_matches, strict=True):
         for name in sorted(names | holders.get(edit.key, set())):

@@ -7,6 +7,7 @@ Closing a connection deletes its temporary queues.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from django.db.models import QuerySet
 
@@ -65,7 +66,8 @@ def preview_plan(plan: Plan, closing: Sequence[AffectedConnection] = (), *, pati
     # A vhost's queue may also be an exclusive queue of a deleted user. The vhost's count includes its consumers.
     keys = sorted((load_planned_change(row).key for row in deletions), key=lambda key: key.kind is RecordKind.VHOST)
     deleted = (loss for key in keys for loss in _count_messages_lost_by_deletion(plan.broker, key, patient=patient))
-    closed = count_queues_lost(plan.broker, [one for one in closing if not one.is_revoked], patient=patient)
+    lost = count_queues_lost(plan.broker, [one for one in closing if not one.is_revoked], patient=patient)
+    closed = [replace(loss, is_side_effect=loss.messages != 0) for loss in lost]
     losses = tuple({loss.key: loss for loss in (*closed, *deleted)}.values())
     # The UI also requires confirmation before a user becomes an administrator. API clients don't have to confirm that.
     promoted = list_new_administrators(map(load_planned_change, plan.steps.filter(kind=RecordKind.USER)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Final
 
 from brokers.access.live_reading import fetch_live_access
@@ -52,7 +53,7 @@ def close_within_allowance(
     for vhost in sorted({one.vhost for one in others}):
         own = [one for one in others if one.vhost == vhost]
         try:
-            at_risk = [] if allowance.unlimited else _list_queues_at_risk(broker, vhost, own)
+            at_risk = _list_queues_at_risk(broker, vhost, own)
         except BrokerError as error:
             result.add_error(failures.explain_broker_error(actor.rights, broker, error))
             continue
@@ -133,8 +134,8 @@ def _find_connections_to_spare(
     spared: set[str] = set()
     for loss, holders in at_risk:
         try:
-            allowance.check_losses_within_limits([loss])
-            if loss.key not in allowance.limits:
+            allowance.check_losses_within_limits([replace(loss, is_side_effect=loss.messages != 0)])
+            if loss.key not in allowance.limits and not allowance.unlimited:
                 raise MoreThanConfirmedError(f"Closing would delete “{loss.name}”, which the preview didn’t show.")
         except MoreThanConfirmedError as error:
             spared |= holders

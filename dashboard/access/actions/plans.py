@@ -120,7 +120,7 @@ def apply_plan(
             with _convert_broker_and_plan_errors():
                 allowance = Allowance(unlimited=True)
                 closing = fetch_connections_to_close(plan, closes_all=close_connections)
-                if consent.requires_message_count:
+                if consent.requires_message_count or close_connections:
                     allowance = require_confirmation(actor, preview_plan(plan, closing, patient=True), consent)
                 done.add_details(**allowance.to_audit_log_details())
                 if close_connections:

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from brokers.core import clock
+from brokers.messages.archive.storage import read_delivery_count, store_messages
 from brokers.messages.content.reading import ContentReader
-from brokers.messages.delivery_limit.requeue_copies import RequeueCopies
-from brokers.messages.peek.planning import RequeueMethod
+from brokers.messages.peek.peeking import AT_DELIVERY_LIMIT
+from brokers.messages.peek.planning import CrashProtection, RequeueMethod, can_requeue_safely
 from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.queues.counts import fetch_queue_counts
-from brokers.messages.queues.facts import fetch_queue_info, get_queue_amqp_address
-from brokers.messages.reading.read_decision import decide_read
+from brokers.messages.queues.counts import fetch_queue_counts, wait_for_requeue
+from brokers.messages.queues.facts import QueueInfo, fetch_queue_info, get_queue_amqp_address
+from brokers.messages.reading.queue_lock import QueueLock, lock_queue
+from brokers.messages.reading.read_decision import apply_temporary_policy, decide_from_info, protect_requeue
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -20,8 +23,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 
 REVEAL_HEADER: Final = "Warren-Reveal-Reason"
-_HAS_MASKS: Final = (
-    "Nothing was removed from the queue, because a message has masked values that would be lost. "
+_HOW_TO_READ: Final = (
     f"Use ack_requeue_true, or send a {REVEAL_HEADER} header if you have the permission to reveal masked data."
 )
 # A channel sends a quorum queue 32 commands, and the rest once those are committed (seen on RabbitMQ 4.3).
@@ -34,27 +36,36 @@ def consume_messages(
 ) -> tuple[list[PeekedMessage], int]:
     """Remove up to `count` messages as RabbitMQ's API does. Return them, and how many were ready before.
 
-    RabbitMQ would remove them before Warren could check them, so Warren reads them itself. Raises ActionRefusedError
-    or BrokerError.
+    RabbitMQ would remove them before Warren could check them, so Warren reads them itself. Raises ActionRefusedError,
+    QueueBusyError or BrokerError.
     """
-    info = fetch_queue_info(broker, vhost, queue, max(1, count))
-    if info.facts.queue_type == "stream":
-        raise ActionRefusedError(f"{queue} is a stream, and RabbitMQ's `get` does not support streams.")
     deliveries: list[Delivery] = []
-    with connect(get_queue_amqp_address(broker, vhost, info), "Warren: gateway") as connection:
-        ready = fetch_queue_counts(connection, queue)[0] or 0
-        channel = connection.channel()
-        while len(deliveries) < count and (delivery := channel.get(queue.encode())):
-            deliveries.append(delivery)
-            if reader.read(delivery).masked_value_count:
-                _requeue(broker, vhost, queue, channel, deliveries)
-                raise ActionRefusedError(_HAS_MASKS)
-        for delivery in deliveries:
-            if rejects:
-                channel.reject(delivery.tag, requeue=False)
+    with lock_queue(broker, vhost, queue) as hold:
+        info = fetch_queue_info(broker, vhost, queue, max(1, count))
+        if info.facts.queue_type == "stream":
+            raise ActionRefusedError(f"{queue} is a stream, and RabbitMQ's `get` does not support streams.")
+        with connect(get_queue_amqp_address(broker, vhost, info), "Warren: gateway") as connection:
+            ready = fetch_queue_counts(connection, queue)[0] or 0
+            channel = connection.channel()
+            has_masks = False
+            with hold.begin_read(info):
+                while not has_masks and len(deliveries) < count and (delivery := channel.get(queue.encode())):
+                    deliveries.append(delivery)
+                    if hold.copies:
+                        hold.copies.receive(channel, [delivery])
+                    has_masks = bool(reader.read(delivery).masked_value_count)
+            archived = 0
+            if has_masks:
+                archived = _requeue(hold, info, channel, deliveries)
             else:
-                channel.ack(delivery.tag)
-        _close_when_settled(channel, info.facts.queue_type, len(deliveries))
+                _remove(hold, channel, deliveries, rejects=rejects)
+            _close_when_settled(channel, info.facts.queue_type, len(deliveries))
+            hold.end_read()
+            if has_masks and not info.facts.consumers:
+                # A temporary policy must stay until then.
+                wait_for_requeue(connection, queue, ready - archived)
+    if has_masks:
+        raise ActionRefusedError(_describe_refusal(archived + hold.rescued))
     messages = [
         PeekedMessage(position, RawMessage(one.exchange, one.routing_key, one.properties, one.body), one.redelivered)
         for position, one in enumerate(deliveries, 1)
@@ -62,17 +73,45 @@ def consume_messages(
     return messages, ready
 
 
-def _requeue(broker: Broker, vhost: str, queue: str, channel: Channel, held: Sequence[Delivery]) -> None:
-    info, plan = decide_read(broker, vhost, queue, len(held))
-    copies = RequeueCopies(broker, info) if info.facts.queue_type == "quorum" else None
-    if copies:
-        copies.receive(channel, held)
-        copies.store_before_requeue()
-    if plan.give_back is RequeueMethod.NACK:
-        channel.requeue(held[-1].tag, multiple=True)
-    _close_when_settled(channel, info.facts.queue_type, len(held))
-    if copies:
-        copies.finish(is_requeued=True)
+def _remove(hold: QueueLock, channel: Channel, messages: Sequence[Delivery], *, rejects: bool = False) -> None:
+    for message in messages:
+        if rejects:
+            channel.reject(message.tag, requeue=False)
+        else:
+            channel.ack(message.tag)
+    if hold.copies:
+        hold.copies.acknowledge(channel, [message.tag for message in messages])
+
+
+def _requeue(hold: QueueLock, info: QueueInfo, channel: Channel, held: Sequence[Delivery]) -> int:
+    """Requeue the messages as a peek does. Return how many had to be archived instead."""
+    highest = max(read_delivery_count(message) or 0 for message in held)
+    # The read has succeeded, so only the delivery limit matters now.
+    facts = replace(
+        info.facts, highest_count=highest, auto_delete=False, exclusive_consumer=False, single_active_consumer=False
+    )
+    info, plan = apply_temporary_policy(hold, *decide_from_info(hold.broker, replace(info, facts=facts)))
+    has_policy = plan.guard in {CrashProtection.RAISED_LIMIT, CrashProtection.SAFETY_QUEUE} and not plan.may_archive_all
+    limit = facts.version, facts.queue_type, facts.delivery_limit
+    doomed = [
+        one
+        for one in held
+        if not has_policy and not can_requeue_safely(*limit, read_delivery_count(one), plan.give_back)
+    ]
+    if doomed:
+        notes = [hold.build_archive_note(message, AT_DELIVERY_LIMIT) for message in doomed]
+        store_messages(hold.broker, info.record.vhost, info.record.name, doomed, "", notes)
+        _remove(hold, channel, doomed)
+    protect_requeue(hold, info, plan)
+    if plan.give_back is RequeueMethod.NACK and len(doomed) < len(held):
+        # The tag 0 stands for all unacked messages.
+        channel.requeue(0, multiple=True)
+    return len(doomed)
+
+
+def _describe_refusal(archived: int) -> str:
+    refusal = f"Nothing was consumed, because a message has masked values that would be lost. {_HOW_TO_READ}"
+    return f"{refusal} Moved to Warren's archive, at their delivery limit: {archived}." if archived else refusal
 
 
 def _close_when_settled(channel: Channel, queue_type: str, count: int) -> None:

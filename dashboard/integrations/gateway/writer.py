@@ -18,6 +18,7 @@ from django.http.multipartparser import MultiPartParserError
 
 from brokers.core.text_encoding import FileError, decode_text, parse_json
 from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER, ContentReader
+from brokers.messages.reading.queue_lock import QueueBusyError
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.management.client import Management
@@ -152,7 +153,10 @@ class WriteHandler:
                 raise ActionRefusedError(f"Nothing was read. Send a count, and one of these as ackmode: {modes}.")
             self._refuse_if_harmful(WriteRequest(route.action, ["queues", vhost, names["name"], "get"], names, fields))
             count, rejects = _parse_count(fields), mode.startswith("reject")
-            consumed = consume_messages(self.broker, vhost, names["name"], count, reader, rejects=rejects)
+            try:
+                consumed = consume_messages(self.broker, vhost, names["name"], count, reader, rejects=rejects)
+            except QueueBusyError as error:
+                raise ActionRefusedError(f"Nothing was read. {error.detail}") from error
             body = msgspec.json.encode(serialize_messages(*consumed, *_parse_format(fields)))
             return BrokerResponse(HTTPStatus.OK, body, "application/json", seconds=0, wire_bytes=len(body), url="")
 

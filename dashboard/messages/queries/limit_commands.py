@@ -17,7 +17,7 @@ from brokers.messages.delivery_limit.permanent_policy import (
 from brokers.messages.peek.planning import compute_delivery_limit
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.rabbitmq.policies.vhost import VhostPolicies
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
@@ -38,21 +38,23 @@ def build_limit_commands(broker: Broker) -> str | None:
     rules = list(broker.auto_scan_rules.all())
     table = snapshot.table(Kind.QUEUE)
     names = defaultdict(list)
-    limited = set()
     for queue, consumers in zip(table.objects, table.get_metric_values("consumers"), strict=True):
         if not is_dead_letter_detail(queue.detail) or queue.vhost not in vhosts:
             continue
         detail = msgspec.json.decode(queue.detail, type=QueueDetail)
         is_followed = any(rule.matches(queue.vhost, queue.name) for rule in rules)
         record = Queue(vhost=queue.vhost, name=queue.name, type=detail.type, arguments=detail.arguments)
-        # The command replaces the policy, so it keeps the queues that rely on it.
-        if detail.operator_policy == _NAME:
+        if is_followed and not consumers > 0 and _needs_policy(record, vhosts[queue.vhost], version):
             names[queue.vhost].append(queue.name)
-        elif is_followed and not consumers > 0 and _needs_policy(record, vhosts[queue.vhost], version):
-            names[queue.vhost].append(queue.name)
-            limited.add(queue.vhost)
-    policies = [build_operator_policy(vhost, _NAME, sorted(names[vhost]), version) for vhost in sorted(limited)]
+    policies = [_build_policy(vhost, vhosts[vhost], sorted(names[vhost]), version) for vhost in sorted(names)]
     return "\n".join(format_command(policy, operator=True) for policy in policies)
+
+
+def _build_policy(vhost: str, detail: VhostDetail, queues: list[str], version: str) -> Policy:
+    """The command replaces an earlier policy, so it keeps the queues that rely on that one."""
+    policy = build_operator_policy(vhost, _NAME, queues, version)
+    earlier = [one.pattern for one in detail.operator_policies or () if one.name == _NAME]
+    return msgspec.structs.replace(policy, pattern="|".join([*earlier, policy.pattern]))
 
 
 def _needs_policy(queue: Queue, vhost: VhostDetail, version: str) -> bool:

@@ -64,8 +64,8 @@ def count_messages_lost_by_policy_edits(
         if delivery_limit is not None and (total := counter.count_messages(queues[name]).total) != 0:
             risk = f"The delivery limit becomes {delivery_limit:,.0f}, so the next requeue can destroy these messages."
             detail = risk if messages == 0 else f"{detail} {risk}"
-            loss = Loss(counter.broker.name, vhost, name, total, detail=detail)
-            yield replace(loss, is_at_next_requeue=messages == 0, is_side_effect=messages != 0)
+            loss = Loss(counter.broker.name, vhost, name, total, detail=detail, is_side_effect=True)
+            yield replace(loss, is_at_next_requeue=messages == 0)
         elif messages != 0:
             yield Loss(counter.broker.name, vhost, name, messages, detail=detail, is_side_effect=True)
 

@@ -24,6 +24,8 @@ from brokers.messages.queues.free_space import (
     get_limits_that_drop_messages,
     get_limits_that_reject_messages,
 )
+from brokers.metrics.series.latest_snapshot import get_latest_snapshot
+from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -33,7 +35,7 @@ from brokers.rabbitmq.management.decoding import S, decode_object
 from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
-from brokers.rabbitmq.routing.keys import Key, StepBudget, build_literal_routing_key
+from brokers.rabbitmq.routing.keys import ANY_KEY, Key, StepBudget, build_literal_routing_key
 from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE, Router, get_cc_routing_keys
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.queue_counter import READ_SINGLY, QueueCounter, estimate_ready_bytes
@@ -76,6 +78,15 @@ class Arrivals:
             if len(inflow.keys) < _KEYS_KEPT:
                 inflow.keys.add(build_literal_routing_key(key))
         return names
+
+    def add_with_any_key(self, count: int, size: int) -> None:
+        """Record messages whose routing keys are unknown, for every queue that the exchange can reach."""
+        reached = self._router.find_possible_destinations(self._exchange, ANY_KEY, StepBudget(sys.maxsize))
+        for name in {name for name, _ in reached}:
+            self._inflows[name].count += count
+            self._inflows[name].body_bytes += count * size
+        for name, key in reached:
+            self._inflows[name].keys.add(key)
 
     def find_losses(self) -> tuple[Loss, ...]:
         """Return what each queue would drop. Messages that are dead-lettered to a queue with room are not lost.
@@ -143,6 +154,9 @@ class Arrivals:
             nonlocal size
             ready, listed = self._count_ready(queue), self._fetch_statistics(queue)
             size = None if ready is None else estimate_ready_bytes(listed, ready)
+            if ready is not None and size is None:
+                # Prometheus has the size even if the management API's statistics are disabled.
+                size = estimate_ready_bytes(self._load_polled_statistics(queue), ready)
             return size is not None and (size <= room or listed.get("messages_ready") == ready)
 
         self._counter.wait_until(is_decided)
@@ -153,6 +167,15 @@ class Arrivals:
             return dict(self._counter.get_statistics(self._vhost).get(queue.name, {}))
         columns = "messages_ready,message_bytes_ready"
         return self._counter.call_api_as_monitoring_user("queues", self._vhost, queue.name, columns=columns) or {}
+
+    def _load_polled_statistics(self, queue: Queue) -> dict[str, float]:
+        broker = self._counter.broker
+        snapshot = get_latest_snapshot(broker.pk)
+        polled = broker.objects_seen.filter(kind=Kind.QUEUE, vhost=self._vhost, name=queue.name).first()
+        if snapshot is None or polled is None:
+            return {}
+        ready, size = (snapshot.table(Kind.QUEUE).get_value(polled.slot, name) for name in ("ready", "message_bytes"))
+        return {"messages_ready": ready, "message_bytes_ready": size} if ready > 0 and size > 0 else {}
 
     def _find_dead_letter_targets(self, queue: Queue) -> dict[str, set[Key]]:
         """Return the queues that receive a queue's dead letters, with their keys, or none if some would be dropped."""

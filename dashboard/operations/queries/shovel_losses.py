@@ -13,8 +13,9 @@ from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.publish_losses import Arrivals
 from dashboard.operations.queries.queue_counter import QueueCounter, estimate_ready_bytes
 
-# A URI without a host means the broker that runs the shovel. Warren can't count queues behind any other URI.
-_LOCAL_URI: Final = re.compile(r"amqp://([^/@]*@)?(/(?P<vhost>[^?]*))?(\?.*)?")
+# A URI without a host, or with the default one, means the broker that runs the shovel.
+# Warren can't count queues behind any other URI.
+_LOCAL_URI: Final = re.compile(r"amqp://([^/@]*@)?((localhost|127\.0\.0\.1)(:5672)?)?(/(?P<vhost>[^?]*))?(\?.*)?")
 
 
 def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) -> Iterator[Loss]:
@@ -30,9 +31,12 @@ def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) ->
     key = shovel.get("dest-queue", shovel.get("dest-exchange-key"))
     exchange = shovel.get("dest-exchange", "")
     count, size = _measure_source(counter, shovel)
-    if count and isinstance(key, str) and isinstance(exchange, str):
+    if count and isinstance(exchange, str):
         arrivals = Arrivals(counter, vhost, exchange)
-        arrivals.add(RawMessage(exchange.encode(), key.encode(), body=bytes(size)), count)
+        if isinstance(key, str):
+            arrivals.add(RawMessage(exchange.encode(), key.encode(), body=bytes(size)), count)
+        else:
+            arrivals.add_with_any_key(count, size)
         yield from arrivals.find_losses()
 
 

@@ -112,6 +112,22 @@ def test_a_job_closes_connections_but_spares_messages_that_arrived_later(any_fee
 
 
 @pytest.mark.slow
+def test_closing_other_connections_needs_consent_for_their_messages(any_feed):
+    feed = any_feed
+    plan = feed.place.plan({"operation": "change_password", "user": feed.user})
+    with pika.BlockingConnection(feed.build_parameters()) as owner:
+        channel = owner.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("inbox", exclusive=True)
+        channel.basic_publish("", "inbox", b"order")
+
+        response = feed.api.call("POST", f"{feed.access}/plans/{plan.pk}/apply", {"close_connections": True})
+
+        assert (response.status_code, "inbox" in response.text) == (409, True)
+        assert channel.basic_get("inbox")[2] == b"order"
+
+
+@pytest.mark.slow
 def test_only_changes_that_remove_access_close_connections(feed):
     place = {"user": feed.user, "vhost": feed.vhost}
     feed.place.permit(feed.user, feed.vhost, configure="^mine$", read="^(feed|mine)$")

@@ -11,9 +11,9 @@ from django.core.management import CommandError
 
 from brokers.messages.archive import archiving
 from brokers.messages.archive.safety_copies import store_safety_copies
+from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import MASK
-from brokers.messages.delivery_limit.requeue_copies import get_requeue_copies
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
 from dashboard.accounts.models import AuditEntry, Permission
@@ -111,7 +111,7 @@ def test_consuming_get_matches_rabbitmq_and_loses_nothing(here, vhost, shop, kin
     publish(shop, BODIES, "jobs")
     refused = get_through_gateway(user, here, vhost, "jobs", mode)
     assert refused.status_code == 400
-    assert "Nothing was removed" in refused.text
+    assert "Nothing was consumed" in refused.text
     shop.wait("jobs", 3)
     assert shop.bodies("jobs") == BODIES
 
@@ -119,8 +119,11 @@ def test_consuming_get_matches_rabbitmq_and_loses_nothing(here, vhost, shop, kin
 def test_refused_gets_lose_no_message_at_its_delivery_limit(here, vhost, shop, admin):
     shop.channel.queue_declare("jobs", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 1})
     publish(shop, BODIES[2:], "jobs")
-    for attempt in range(2):
-        shop.wait("jobs", 1)
-        assert get_through_gateway(admin, here, vhost, "jobs").status_code == 400, attempt
-    if not get_requeue_copies(here.pk, vhost, "jobs").exists():
-        shop.wait("jobs", 1)
+    for attempt in range(3):
+        if not get_stored_messages().exists():
+            shop.wait("jobs", 1)
+            response = get_through_gateway(admin, here, vhost, "jobs")
+            assert response.status_code == 400, attempt
+    archived = get_stored_messages().count()
+    shop.wait("jobs", 1 - archived)
+    assert ("Moved to Warren's archive" in response.text) == bool(archived)

@@ -119,7 +119,8 @@ def test_deleting_undoing_or_overriding_the_policy_warns(incident):
     for path, body in (("operator_policy.delete", place), ("policy.set", override), ("undo", {"entry": entry})):
         preview = incident.post(f"{root}/{path}", **body, dry_run=True).json()["preview"]
         assert f"The next requeue can destroy up to {COUNT} messages" in preview["summary"]
-    undone = incident.post(f"{root}/undo", entry=entry).json()
+        assert incident.post(f"{root}/{path}", **body).status_code == 409
+    undone = incident.post(f"{root}/undo", entry=entry, expected_messages=COUNT).json()
     assert (undone["deleted_messages"], "next requeue can destroy" in undone["sentence"]) == (0, True)
     assert NAME not in incident.fetch_policies("operator-policies")
     incident.assert_intact("dead")

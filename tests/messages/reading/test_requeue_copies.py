@@ -14,6 +14,7 @@ from brokers.messages.peek.peeking import peek_queue
 from brokers.messages.queues import facts
 from brokers.messages.replay.spec import MessageSelection, Target
 from tests.messages.auto_scans.site import build_body, poll_now
+from tests.messages.content.conftest import make_api_caller
 from tests.messages.reading.conftest import COUNT, Incident
 from tests.support.messages.archive import read_body
 from tests.support.messages.dead_letters import replay
@@ -120,6 +121,17 @@ def test_copies_without_proof_become_safety_copies_until_a_read_finds_the_messag
 
     job = replay(incident.broker, incident.vhost, "dead", target=Target(kind="queue", queue="work"))
     assert (job.state, list_stored()) == ("done", [])
+
+
+def test_refused_gateway_get_keeps_messages_that_arrived_over_their_limit(incident):
+    incident.channel.basic_publish("", "dead", b'{"password": "hunter2"}')
+    incident.published["dead"] += 1
+    incident.wait_until_ready("dead")
+    body = {"count": COUNT + 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+    url = f"/rabbitmq/{incident.broker.pk}/api/queues/{incident.vhost}/dead/get"
+    for _ in range(2):
+        assert "Nothing was consumed" in make_api_caller(incident.admin)("POST", url, body).text
+        incident.wait_until_ready("dead")
 
 
 def test_copies_dont_count_as_messages_that_left(incident):

@@ -170,3 +170,18 @@ def test_file_job_drops_no_more_than_its_preview_showed(site):
     post(token=preview.context["token"])
     assert run_job_inline(Job.objects.latest("pk")).state == JobState.DONE
     assert site.read("orders") == ["old 1", "new", "new", "new"]
+
+
+@pytest.mark.slow
+def test_shovel_that_keeps_routing_keys_needs_consent_to_overflow_a_queue(site):
+    site.rabbit.skip_without("rabbitmq_shovel_management")
+    site.declare("full", 5, max_length=5)
+    site.bind("events", "direct", "full", "source")
+    site.declare("source", 5)
+    uri = f"amqp:///{site.vhost}"
+    shovel = {"src-uri": uri, "src-queue": "source", "dest-uri": uri, "dest-exchange": "events"}
+
+    response = site.call_gateway("PUT", f"parameters/shovel/{site.vhost}/move", {"value": shovel})
+
+    assert (response.status_code, "full" in response.text) == (400, True)
+    assert site.count("source") == 5
