@@ -127,12 +127,13 @@ BREAKS: tuple[Break, ...] = (
         unrecorded="No scenario removes a delivery limit.",
     ),
     Break(
-        "Watching a queue or exchange requires tracing",
+        "Watch live needs tracing, except on streams",
         names=(
             Name("live", "message tap_start default skip_risky_routes: False", ""),
             Name("live", "message tap_start takes skip_risky_routes: boolean", ""),
         ),
     ),
+    Break("Definitions leave out tracing", unrecorded="No scenario enables tracing."),
     Break("Revoking access closes connections", unrecorded="No scenario revokes a connected user."),
     Break(
         "Losing messages as a side effect needs consent",
