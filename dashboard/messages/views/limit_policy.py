@@ -11,6 +11,7 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
+from django_htmx.http import HTMX_STOP_POLLING
 
 from brokers.core import clock
 from brokers.core.text.queue_links import build_dead_letters_url
@@ -72,7 +73,8 @@ def limit_policy_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
 def limit_commands_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    commands = build_limit_commands(broker)
+    if (commands := build_limit_commands(broker)) is None:
+        return HttpResponse(status=HTTPStatus.NO_CONTENT)
     context: dict[str, Any] = {
         "broker": broker,
         "commands": commands,
@@ -84,7 +86,7 @@ def limit_commands_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
             context["can_apply"] = bool(commands) and can_set_operator_policies(broker)
     except ActionRefusedError as error:
         context["missing_access"] = str(error)
-    return render(request, "messages/limit_commands.html", context)
+    return render(request, "messages/limit_commands.html", context, status=HTMX_STOP_POLLING)
 
 
 @require_http_methods(["GET", "POST"])

@@ -167,7 +167,7 @@ def test_policy_requires_the_role_the_tag_and_no_consumers(incident):
         channel.basic_consume("work", lambda *_: None)
         assert "has consumers" in incident.post(url.replace("/dead/", "/work/")).json()["detail"]
     commands_url = f"/brokers/{incident.broker.pk}/dead-letters/limit-policy/commands"
-    assert Page.open(incident.client, commands_url).follow("Remove limit…")
+    assert "Remove limit…" in incident.client.get(commands_url).text
 
     server = incident.server
     user = f"reader-{incident.vhost}"
