@@ -316,7 +316,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
     assert "Reveal…" not in Page.open(signed_in(limited), pages[1].address).links
     assert call("GET", f"{peek}&reveal=Curious").status_code == 403
     assert call("POST", gateway, consume, **reason).status_code == 403
-    assert "Nothing was removed" in call("POST", gateway, consume).text
+    assert "Nothing was consumed" in call("POST", gateway, consume).text
 
     masked = call("GET", peek).json()["messages"]
     assert masked[1]["decoded"] == {"format": "Protobuf (shop.Order)", "value": {"id": 7, "customer": {"name": MASK}}}

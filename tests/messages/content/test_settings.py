@@ -47,7 +47,7 @@ def test_masking_rules_are_added_tested_and_deleted(admin: User) -> None:
     page = form.press("Add rule", kind="path", pattern="customer.name")
     versions.add(load_content_reader().version)
     assert "2 values masked" in page.press("Test", sample='{"customer": {"name": "Ada"}, "to": "a@b.io"}').text
-    page.follow("Delete rule customer.name").press("Delete masking rule")
+    page.follow("Delete… rule customer.name").press("Delete masking rule")
     assert len(versions | {load_content_reader().version}) == 3
     assert AuditEntry.objects.filter(action__startswith="masking_rule", outcome="done").count() == 3
 
@@ -69,7 +69,7 @@ def test_uploaded_proto_files_are_used_for_decoding(admin: User) -> None:
     ).body.value == {"id": 7}
     assert load_content_reader("orders.dlq").read(build_sample_message({"id": 8})).body.value == {"id": 8}
     assert "Delete the rules first" in page.follow("Delete schema order.proto").press("Delete schema").text
-    page = page.follow("Delete rule orders*").press("Delete decoding rule")
+    page = page.follow("Delete… rule orders*").press("Delete decoding rule")
     assert "Schemas 0" in page.follow("Delete schema order.proto").press("Delete schema").text
 
 
