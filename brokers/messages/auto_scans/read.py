@@ -136,7 +136,7 @@ class _Read:
             with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: automatic scan") as connection:
                 self._read_and_requeue(connection, info, hold)
         found = replace(info.facts, ready=len(self.messages), consumers=0)
-        return PeekReport(found, build_peek_plan(found), count=len(self.messages))
+        return PeekReport(found, build_peek_plan(found), count=len(self.messages), archived=hold.rescued)
 
     def _read_and_requeue(self, connection: Connection, info: facts.QueueInfo, hold: queue_lock.QueueLock) -> None:
         channel, name = connection.channel(), self._queue.encode()

@@ -105,6 +105,7 @@ def test_policy_that_is_set_during_a_scan_destroys_nothing(incident, monkeypatch
         incident.assert_intact("dead")
     else:
         assert [read_body(row) for row in get_stored_messages().order_by("pk")] == list(map(build_body, range(COUNT)))
+        assert incident.client.get(f"{incident.api_url}/scan").json()["scan"]["archived"] == COUNT
 
 
 def test_deleting_undoing_or_overriding_the_policy_warns(incident):
