@@ -131,6 +131,28 @@ def test_unreadable_data_stays_unchanged() -> None:
         assert content.body == build_content_reader().read(message).body, number
 
 
+@pytest.mark.parametrize(
+    ("encode", "properties"),
+    [
+        (gzip.compress, {"content_encoding": "gzip"}),
+        (lambda data: b"\xff" + data, {}),
+        (lambda data: b"\x00\x53\x77" + data, {"type": "amqp-1.0"}),
+    ],
+)
+def test_end_of_a_large_body_is_checked(encode, properties) -> None:
+    clean = encode(LARGE)
+    assert read(clean, **properties).export().body == clean
+    content = read(encode(LARGE + b'"password": "hunter2"'), **properties)
+    assert content.masked_value_count
+    assert len(content.export().body) < MAX_BYTES
+    assert b"hunter2" not in content.export().body
+
+
+def test_body_that_decompresses_to_too_much_is_cut() -> None:
+    content = read(gzip.compress(b"a " * (17 << 20)))
+    assert (content.masked_value_count, len(content.export().body) < MAX_BYTES) == (1, True)
+
+
 def test_credential_is_masked_wherever_it_is_readable() -> None:
     text = b'{"id": 7, "password": "hunter2"}'
     encoded = base64.b64encode(text)

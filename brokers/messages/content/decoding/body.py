@@ -95,7 +95,7 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
         return Body(BodyForm.EMPTY)
     if "amqp-1.0" in hints.message_types:
         remark = "The body was published by an AMQP 1.0 client and uses AMQP 1.0 encoding."
-        return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], remark=remark)
+        return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], truncated=len(body) > MAX_BYTES, remark=remark)
     encodings, charset = _parse_encodings(hints.content_type, hints.content_encoding)
     data, compression, remark = decompress_body(body, encodings)
     if charset.startswith("utf-16"):

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from brokers.messages.content.decoding.body import Body, BodyForm
+from brokers.messages.content.decoding.compression import decompress
 from brokers.messages.content.decoding.values import MAX_BYTES, UnknownField, encode_json, is_plain_text, to_json_value
 from brokers.messages.content.masking.coverage import has_duplicate_keys, must_hide_body
 from brokers.messages.content.masking.pairs import SplitObject
@@ -31,6 +32,7 @@ _TRUNCATION_MARGIN: Final = 1024
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
 # Text inside a binary body. Shorter runs of these bytes occur by chance.
 _READABLE_TEXT: Final = re.compile(rb"[ -~]{13,}")
+_MAX_DECOMPRESSED: Final = 32 << 20
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
 _UNNAMED: Final = "Numbered fields are masked because their names are unknown. An administrator can upload the schema."
 _TOO_COMPLEX: Final = "The body and headers are hidden because the message has too many values to mask."
@@ -139,10 +141,13 @@ def _must_hide_rest(body: Body, original: bytes, rules: Rules) -> bool:
     """Return whether to leave out the part of a large body that wasn't decoded."""
     if rules.hides_unreadable:
         return True
-    if body.compression or body.form is not BodyForm.TEXT:
-        return False
-    starts = range(MAX_BYTES, len(original), MAX_BYTES)
-    return any(has_sensitive_text(original[at - _TRUNCATION_MARGIN : at + MAX_BYTES], rules) for at in starts)
+    data = decompress(original, body.compression, _MAX_DECOMPRESSED) if body.compression else original
+    if data is None or (body.compression and len(data) > _MAX_DECOMPRESSED):
+        return True
+    chunks = (data[at - _TRUNCATION_MARGIN : at + MAX_BYTES] for at in range(MAX_BYTES, len(data), MAX_BYTES))
+    if body.form is not BodyForm.TEXT:
+        chunks = (b"\n".join(_READABLE_TEXT.findall(chunk)) for chunk in chunks)
+    return any(has_sensitive_text(chunk, rules) for chunk in chunks)
 
 
 def _build_structured_body(body: Body, value: Any, rules: Rules) -> Body:
