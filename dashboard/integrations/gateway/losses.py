@@ -11,7 +11,7 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json
 from brokers.rabbitmq.errors import RejectedError
 from brokers.rabbitmq.operations.operation import Step
-from brokers.rabbitmq.routing.simulation import to_amqp_exchange_name
+from brokers.rabbitmq.routing.simulation import DEFAULT_EXCHANGE, to_amqp_exchange_name
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.common.confirmations.contract import NO_CONSENT, ConfirmationRequiredError, require_confirmation
@@ -57,10 +57,15 @@ def refuse_side_effect_losses(actor: Actor, broker: Broker, request: WriteReques
 
 
 def _find_losses(counter: QueueCounter, request: WriteRequest) -> tuple[Loss, ...]:
-    if request.action != "messages.publish":
+    names = request.names
+    if request.action == "messages.publish":
+        arrivals = Arrivals(counter, names["vhost"], to_amqp_exchange_name(names["name"]))
+        arrivals.add(_parse_message(request.body))
+    elif request.action == "messages.get" and request.body.get("ackmode") == "reject_requeue_false":
+        arrivals = Arrivals(counter, names["vhost"], DEFAULT_EXCHANGE)
+        arrivals.add_rejected(names["name"], request.body["count"])
+    else:
         return find_side_effect_losses(counter, list(_list_steps(counter, request)))
-    arrivals = Arrivals(counter, request.names["vhost"], to_amqp_exchange_name(request.names["name"]))
-    arrivals.add(_parse_message(request.body))
     return arrivals.find_losses()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from io import BytesIO
 from typing import Any, Final
@@ -113,7 +113,8 @@ class WriteHandler:
         names = request.names
         refuse_if_warren_would_be_locked_out(self.broker, request.action, names, request.body)
         if request.action == "messages.get":
-            acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], _parse_count(request.body))
+            request = replace(request, body={**request.body, "count": _parse_count(request.body)})
+            acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], request.body["count"])
         if not self.allows_message_loss:
             refuse_side_effect_losses(self.actor, self.broker, request)
 

@@ -88,6 +88,15 @@ class Arrivals:
         for name, key in reached:
             self._inflows[name].keys.add(key)
 
+    def add_rejected(self, name: str, count: int) -> None:
+        """Record that a queue will dead-letter up to `count` of its ready messages."""
+        if (queue := self._get_queue(name)) is None:
+            return
+        ready = self._count_ready(queue)
+        self._inflows[name].keys.add(build_literal_routing_key(name))
+        if ready != 0:
+            self._pass_on(queue, min(count, ready or count), self._find_dead_letter_targets(queue))
+
     def find_losses(self) -> tuple[Loss, ...]:
         """Return what each queue would drop. Messages that are dead-lettered to a queue with room are not lost.
 
@@ -117,7 +126,7 @@ class Arrivals:
 
     def _count_excess(self, queue: Queue) -> tuple[int, str]:
         """Return the most messages that would leave a queue because it is full, and an explanation."""
-        if not (limits := get_limits_that_drop_messages(queue)):
+        if not (limits := get_limits_that_drop_messages(queue)) or not self._inflows[queue.name].count:
             return 0, ""
         inflow, ready = self._inflows[queue.name], self._count_ready(queue)
         if ready is None:
@@ -197,7 +206,7 @@ class Arrivals:
 
     def _pass_on(self, source: Queue, count: int, targets: dict[str, set[Key]]) -> None:
         inflow = self._inflows[source.name]
-        size = inflow.body_bytes / inflow.count
+        size = inflow.body_bytes / (inflow.count or 1)
         queues = filter(None, map(self._get_queue, targets))
         if any("max-length-bytes" in get_length_limits(queue) for queue in queues):
             self._counter.wait_until(lambda: bool(self._fetch_statistics(source).get("message_bytes_ready")))

@@ -8,14 +8,18 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.endpoint import AMQP_PORTS
+from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.operation import Step
+from brokers.registry.connections import get_amqp_address
+from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.publish_losses import Arrivals
 from dashboard.operations.queries.queue_counter import QueueCounter, estimate_ready_bytes
 
-# A URI without a host, or with the default one, means the broker that runs the shovel.
-# Warren can't count queues behind any other URI.
-_LOCAL_URI: Final = re.compile(r"amqp://([^/@]*@)?((localhost|127\.0\.0\.1)(:5672)?)?(/(?P<vhost>[^?]*))?(\?.*)?")
+_URI: Final = re.compile(r"(?P<scheme>amqps?)://([^/@]*@)?(?P<host>[^/?]*)(/(?P<vhost>[^?]*))?(\?.*)?")
+# For the node that runs a shovel, these hosts are the node itself.
+_OWN_HOST: Final = re.compile(r"((localhost|127\.0\.0\.1)(:567[12])?)?")
 
 
 def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) -> Iterator[Loss]:
@@ -26,7 +30,7 @@ def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) ->
     ):
         return
     shovel = (counter.calls.prepare_change(step).body if step.body is None else step.body).get("value")
-    if not isinstance(shovel, dict) or (vhost := _parse_local_vhost(shovel.get("dest-uri"))) is None:
+    if not isinstance(shovel, dict) or (vhost := _parse_local_vhost(counter.broker, shovel.get("dest-uri"))) is None:
         return
     key = shovel.get("dest-queue", shovel.get("dest-exchange-key"))
     exchange = shovel.get("dest-exchange", "")
@@ -42,7 +46,7 @@ def count_messages_lost_by_starting_shovel(counter: QueueCounter, step: Step) ->
 
 def _measure_source(counter: QueueCounter, shovel: Mapping[str, Any]) -> tuple[int, int]:
     """Return the number of waiting messages and their mean size. Any other source counts as one message."""
-    vhost, name = _parse_local_vhost(shovel.get("src-uri")), shovel.get("src-queue")
+    vhost, name = _parse_local_vhost(counter.broker, shovel.get("src-uri")), shovel.get("src-queue")
     if vhost is None or not isinstance(name, str):
         return 1, 1
     queue = counter.get_queues(vhost).get(name)
@@ -53,6 +57,18 @@ def _measure_source(counter: QueueCounter, shovel: Mapping[str, Any]) -> tuple[i
     return min(ready, most) if isinstance(most, int) else ready, max(1, size // ready)
 
 
-def _parse_local_vhost(uris: Any) -> str | None:
-    match = _LOCAL_URI.fullmatch(str(uris[0] if isinstance(uris, list) and uris else uris))
-    return None if match is None else unquote(match["vhost"] or "/")
+def _parse_local_vhost(broker: Broker, uris: Any) -> str | None:
+    """Return a URI's vhost, or None if it is on another broker, whose queues Warren can't count."""
+    match = _URI.fullmatch(str(uris[0] if isinstance(uris, list) and uris else uris))
+    if match is None:
+        return None
+    vhost = unquote(match["vhost"] or "/")
+    if _OWN_HOST.fullmatch(match["host"]):
+        return vhost
+    try:
+        own = get_amqp_address(broker, vhost).host_and_port
+    except BrokerError:
+        # Without a known listener, no host can be recognized.
+        return None
+    host = match["host"].lower()
+    return vhost if own in {host, f"{host}:{AMQP_PORTS[match['scheme']]}"} else None

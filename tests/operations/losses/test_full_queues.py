@@ -5,12 +5,15 @@ from __future__ import annotations
 import io
 import json
 import sys
+from urllib.parse import urlsplit
 
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.core.management import CommandError, call_command
 
 from brokers.jobs.models import Job, JobState
+from brokers.messages.content.models import MaskingRule
+from tests.messages.auto_scans.site import poll_now
 from tests.operations.losses.conftest import Site
 from tests.support.messages.dead_letters import run_job_inline
 from tests.support.waiting import wait_until
@@ -120,6 +123,16 @@ def test_size_limit_counts_messages_that_the_statistics_lack(site):
     assert site.read("orders") == [*old(5), "new"]
 
 
+@pytest.mark.slow
+def test_size_limit_uses_the_polled_size_if_the_statistics_have_none(site, monkeypatch):
+    site.declare("orders", max_length_bytes=5010)
+    site.fill("orders", 5, size=1000)
+    monkeypatch.setattr("dashboard.operations.queries.publish_losses.Arrivals._fetch_statistics", lambda *_: {})
+    assert publish(site, 1).status_code == 409
+    wait_until(lambda: poll_now(site.broker.pk) or publish(site, 1).status_code == 200, 60, "a poll has the size")
+    assert site.read("orders") == [*old(5), "new"]
+
+
 def test_gateway_token_can_allow_the_loss(site):
     site.declare("orders", 2, max_length=2)
     body = {"routing_key": "orders", "payload": "new", "payload_encoding": "string", "properties": {}}
@@ -172,13 +185,31 @@ def test_file_job_drops_no_more_than_its_preview_showed(site):
     assert site.read("orders") == ["old 1", "new", "new", "new"]
 
 
+@pytest.mark.parametrize("has_rules", [True, False])
+def test_rejecting_get_needs_consent_to_overflow_the_dead_letter_queue(site, has_rules):
+    def reject(count):
+        body = {"count": count, "ackmode": "reject_requeue_false", "encoding": "auto"}
+        return site.call_gateway("POST", f"queues/{site.vhost}/orders/get", body)
+
+    if not has_rules:
+        MaskingRule.objects.all().delete()
+    site.declare("dead", 3, max_length=5)
+    site.declare("orders", 3, max_length=3, dead_letter_exchange="", dead_letter_routing_key="dead")
+    refused = reject(100)
+    assert (refused.status_code, "“dead”: 3 ready and 3 new" in refused.json()["reason"]) == (400, True)
+    assert len(reject(2).json()) == 2
+    wait_until(lambda: site.count("dead") == 5, 5, "the messages are dead-lettered")
+    assert site.read("dead") == old(3) + old(2)
+
+
 @pytest.mark.slow
-def test_shovel_that_keeps_routing_keys_needs_consent_to_overflow_a_queue(site):
+@pytest.mark.parametrize("host", ["", "localhost", "127.0.0.1:5672", "{listener}"])
+def test_shovel_that_keeps_routing_keys_needs_consent_to_overflow_a_queue(site, host):
     site.rabbit.skip_without("rabbitmq_shovel_management")
     site.declare("full", 5, max_length=5)
     site.bind("events", "direct", "full", "source")
     site.declare("source", 5)
-    uri = f"amqp:///{site.vhost}"
+    uri = f"amqp://{host}/{site.vhost}".format(listener=urlsplit(site.rabbit.amqp).netloc)
     shovel = {"src-uri": uri, "src-queue": "source", "dest-uri": uri, "dest-exchange": "events"}
 
     response = site.call_gateway("PUT", f"parameters/shovel/{site.vhost}/move", {"value": shovel})
