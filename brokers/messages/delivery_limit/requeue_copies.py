@@ -7,9 +7,11 @@ that the queue ignores. A copy stays until a later read finds the message, or `r
 from __future__ import annotations
 
 import logging
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from functools import cached_property
+from operator import itemgetter
 from typing import Final
 
 from django.db.models import QuerySet
@@ -102,8 +104,8 @@ class RequeueCopies:
         if not self._earlier_copies:
             return
         for message in messages:
-            if message.redelivered and (ids := self._earlier_copies.get(hash_message(message))):
-                self._survivors.append(ids.pop(0))
+            if message.redelivered and (copies := self._earlier_copies.get(hash_message(message))):
+                self._match_copy(copies, storage.read_delivery_count(message) or 0)
         if len(self._survivors) >= _BATCH:
             self._delete_copies_of_survivors()
 
@@ -150,12 +152,18 @@ class RequeueCopies:
             copies.filter(archived_ms__gte=self._began_ms).update(**times, expires_ms=clock.now_ms() + PROOF_WITHIN_MS)
 
     @cached_property
-    def _earlier_copies(self) -> dict[bytes, list[int]]:
-        ids = defaultdict(list)
+    def _earlier_copies(self) -> dict[bytes, list[tuple[int, int]]]:
+        """The delivery count and ID of each copy, in ascending order, by digest."""
+        found = defaultdict(list)
         copies = get_requeue_copies(self._broker.pk, self._vhost, self._queue)
-        for pk, digest in copies.values_list("pk", "digest").iterator():
-            ids[bytes(digest)].append(pk)
-        return ids
+        for pk, digest, count in copies.values_list("pk", "digest", "delivery_count").iterator():
+            found[bytes(digest)].append((count or 0, pk))
+        return {digest: sorted(identical) for digest, identical in found.items()}
+
+    def _match_copy(self, copies: list[tuple[int, int]], delivery_count: int) -> None:
+        """A delivery count never falls, so an identical message with a lower one is another message."""
+        if end := bisect_right(copies, delivery_count, key=itemgetter(0)):
+            self._survivors.append(copies.pop(end - 1)[1])
 
     def _add(self, message: Delivery) -> None:
         version = self._info.facts.version

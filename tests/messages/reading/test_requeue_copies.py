@@ -97,6 +97,26 @@ def test_new_lower_limit_destroys_nothing(incident, monkeypatch):
     assert (incident.count("dead")[0], list_stored()) == (0, BODIES)
 
 
+def test_identical_message_doesnt_release_the_copy_of_a_lost_one(incident, monkeypatch):
+    def publish_and_requeue(times):
+        incident.published["dead"] = 0
+        incident.publish("dead", COUNT)
+        incident.crash_consumers("dead", times)
+        incident.wait_until_ready("dead")
+
+    incident.channel.queue_purge("dead")
+    incident.set_policy("defaults", {"delivery-limit": 10**9})
+    publish_and_requeue(5)
+    with monkeypatch.context() as patch:
+        restore_limit_after_last_check(incident, patch, 4)
+        peek(incident)
+    assert (incident.count("dead")[0], list_stored()) == (0, BODIES)
+
+    publish_and_requeue(1)
+    assert peek(incident).count == COUNT
+    assert list_stored() == BODIES
+
+
 def test_messages_that_a_failed_read_never_showed_are_stored_too(incident, monkeypatch):
     def fail(_):
         raise ConnectionResetError
