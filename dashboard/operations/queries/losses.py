@@ -17,7 +17,7 @@ from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import Loss
 from dashboard.operations.queries.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
-from dashboard.operations.queries.queue_counter import READ_SINGLY, QueueCount, QueueCounter
+from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
 from dashboard.operations.queries.route_losses import find_lost_dead_letter_routes
 from dashboard.operations.queries.shovel_losses import count_messages_lost_by_starting_shovel
 
@@ -105,9 +105,9 @@ def _count_messages_lost_in_vhost(counter: QueueCounter, vhost: str, steps: Sequ
     def list_target_names(operation: str) -> list[str]:
         return [step.values["name"] for step in steps if step.operation == operation]
 
-    for queue in _fetch_queues(counter, vhost, list_target_names("queue.delete")):
+    for queue in counter.iter_queues(vhost, list_target_names("queue.delete")):
         yield _count_messages_lost_by_deletion(counter, queue)
-    for queue in _fetch_queues(counter, vhost, list_target_names("queue.purge")):
+    for queue in counter.iter_queues(vhost, list_target_names("queue.purge")):
         yield _count_messages_lost_by_purge(counter, queue)
     for name in list_target_names("exchange.delete"):
         yield from _count_delayed_messages_in_exchange(counter, vhost, name)
@@ -120,13 +120,6 @@ def _count_messages_lost_in_vhost(counter: QueueCounter, vhost: str, steps: Sequ
         yield replace(loss, is_side_effect=True)
     if edits := [edit for step in steps if (edit := build_policy_edit(counter.calls, step)) is not None]:
         yield from count_messages_lost_by_policy_edits(counter, vhost, edits)
-
-
-def _fetch_queues(counter: QueueCounter, vhost: str, names: Sequence[str]) -> Iterator[Record]:
-    listed = counter.get_queues(vhost) if len(names) > READ_SINGLY else {}
-    for name in names:
-        if (queue := listed.get(name) or counter.fetch_queue(vhost, name)) is not None:
-            yield queue
 
 
 def _count_messages_lost_by_purge(counter: QueueCounter, queue: Record) -> Loss:

@@ -251,7 +251,7 @@ class Arrivals:
 
     @cached_property
     def _all_queues(self) -> dict[str, Queue]:
-        return {queue.name: queue for queue in self._counter.fetch_objects(Queue, "queues", self._vhost)}
+        return self._counter.decode_queue_settings(self._vhost)
 
     @cached_property
     def _router(self) -> Router:

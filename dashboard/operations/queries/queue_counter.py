@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Self
 
 import msgspec
@@ -20,6 +21,8 @@ from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
 from brokers.rabbitmq.management.decoding import S, decode_list
+from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record
 from brokers.registry.connections import get_amqp_address, get_http_clients_or_raise, get_management_user_client
@@ -101,6 +104,22 @@ class QueueCounter:
 
         queues: dict[str, Record] = self._get_cached_or_fetch_list("totals", vhost, fetch_queues)
         return queues
+
+    def list_queue_settings(self, vhost: str) -> list[Record]:
+        """Return a vhost's queues without their message counts, which cost the broker as much again."""
+        fetch = partial(self.call_api_as_monitoring_user, "queues", vhost, disable_stats="true")
+        return list(self._get_cached_or_fetch_list("settings", vhost, fetch) or ())
+
+    def decode_queue_settings(self, vhost: str) -> dict[str, Queue]:
+        return {one.name: one for one in decode_list(msgspec.json.encode(self.list_queue_settings(vhost)), Queue)}
+
+    def iter_queues(self, vhost: str, names: Collection[str]) -> Iterator[Record]:
+        """Yield those of the named queues that exist, including their message counts."""
+        needs_list = len(names) > READ_SINGLY or not UNNAMEABLE.isdisjoint(names)
+        listed = self.get_queues(vhost) if needs_list else {}
+        for name in names:
+            if (queue := listed.get(name) or self.fetch_queue(vhost, name)) is not None:
+                yield queue
 
     def is_cluster(self) -> bool:
         """Return whether the broker has several nodes, assuming that it does if Warren may not list them."""

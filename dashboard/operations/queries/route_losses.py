@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
+from brokers.rabbitmq.management.structs import Binding, Exchange, Policy
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Step
 from brokers.topology.changes import apply_policy_edits, apply_steps, find_removed_routes
@@ -32,7 +32,7 @@ def find_lost_dead_letter_routes(counter: QueueCounter, vhost: str, steps: Seque
     involved = (*policies.values(), *(edit.policy for edit in edits if edit.policy is not None))
     if not unbinds and all(_ROUTING_KEYS.isdisjoint(policy.keys) for policy in involved):
         return
-    queues = {queue.name: queue for queue in counter.fetch_objects(Queue, "queues", vhost)}
+    queues = counter.decode_queue_settings(vhost)
     exchanges = {exchange.name: exchange for exchange in counter.fetch_objects(Exchange, "exchanges", vhost)}
     current = Topology(queues, exchanges, (), policies, version=counter.fetch_version())
     before = apply_policy_edits(current, ())
@@ -41,9 +41,9 @@ def find_lost_dead_letter_routes(counter: QueueCounter, vhost: str, steps: Seque
         return
     before = replace(before, bindings=tuple(counter.fetch_objects(Binding, "bindings", vhost)))
     removed = dict(find_removed_routes(before, apply_policy_edits(apply_steps(before, steps), edits)))
-    records = counter.get_queues(vhost) if removed else {}
-    for name in sorted(removed.keys() & records.keys()):
-        count = (counter.count_ready_messages(records[name]) or 0) + (records[name].get("messages_unacknowledged") or 0)
+    for queue in counter.iter_queues(vhost, sorted(removed)):
+        name = queue["name"]
+        count = (counter.count_ready_messages(queue) or 0) + (queue.get("messages_unacknowledged") or 0)
         yield Loss(
             counter.broker.name, vhost, name, count, detail=removed[name], kind=DEAD_LETTER_ROUTE, is_side_effect=True
         )
