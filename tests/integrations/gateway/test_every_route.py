@@ -7,6 +7,7 @@ from base64 import b64encode
 import pytest
 from django.test import RequestFactory
 
+from brokers.messages.content.models import MaskingRule
 from brokers.rabbitmq.http.client import BrokerResponse, Client
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Grant, Permission, Role
@@ -51,6 +52,8 @@ class FakeBroker:
             told = {"rabbitmq_version": "4.3.6", "queue_totals": {"messages": TOTAL}, "node": NODE}
         elif method != "GET" or path in {"cluster-name", "extensions", "version"} or path.startswith("aliveness"):
             told = {"name": "shop"}
+        elif named and path.startswith("permissions/"):
+            told = {"user": "x", "vhost": named, "configure": "", "write": "", "read": ""}
         elif named and path.startswith(("shovels", "federation-links")):
             told = [{**item(named), "dest_uri": "amqp://host/theirs", "reason": f"{NODE} is down"}]
         else:
@@ -104,6 +107,8 @@ def test_every_route_enforces_roles_without_leaking_data(played, role, granted):
         Grant.objects.create(
             user=user, role=role, broker=row, vhost_pattern=granted, **{one.grant_field: True for one in Permission}
         )
+    # With masking rules, Warren answers a `get` over AMQP, which the fake broker lacks.
+    MaskingRule.objects.all().delete()
     # The fake broker has no topology for the loss check to read, and consent must not widen a role.
     token, _ = tokens.create_token(user, "tool", allow_message_loss=True)
     sign_in = "Basic " + b64encode(f"ada:{token}".encode()).decode()

@@ -187,6 +187,12 @@ def test_policy_requires_the_role_the_tag_and_no_consumers(incident):
         incident.run_command(html.unescape(command))
         incident.run_due_scans(clock.DAY_MS)
         assert incident.count_scanned("dead") == COUNT
+
+        incident.channel.queue_declare("other.dlq", durable=True, arguments={"x-queue-type": "quorum"})
+        incident.published["other.dlq"] = 0
+        incident.poll()
+        [command] = re.findall("<pre[^>]*>(.*)</pre>", incident.client.get(commands_url).text)
+        assert r"^dead$|^other\.dlq$" in html.unescape(command)
     finally:
         server.api("DELETE", f"users/{user}")
     incident.assert_intact("dead")

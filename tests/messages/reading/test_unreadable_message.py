@@ -71,6 +71,7 @@ def test_replay_stops_after_two_attempts_and_keeps_the_messages(incident, fill):
         assert incident.list_problems()[0].messages == 1
         return
     # The queue's own policy sets the limit, so an operator policy can't lift it.
+    assert "remove it before another client requeues" in job.detail
     incident.wait_until_ready(QUEUE)
     queue_lock.release_abandoned_locks()
     assert not [name for name in incident.fetch_policies() if name.startswith("no-delivery-limit")]

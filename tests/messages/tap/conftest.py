@@ -14,7 +14,7 @@ def here(broker):
 
 
 @pytest.fixture
-def channel(broker, vhost, amqp):
+def channel(request, vhost, amqp):
     """A channel in a vhost that an operator traces."""
-    set_tracing(broker, vhost)
+    set_tracing(request.getfixturevalue("broker" if "broker" in request.fixturenames else "any_broker"), vhost)
     return declare_orders(amqp.channel())
