@@ -17,8 +17,9 @@ from brokers.messages.queues.facts import QueueInfo, fetch_queue_info, get_queue
 from brokers.messages.reading.queue_lock import QueueLock, lock_queue
 from brokers.messages.reading.read_decision import apply_temporary_policy, decide_from_info, protect_requeue
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
-from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 
@@ -44,7 +45,7 @@ def consume_messages(
         info = fetch_queue_info(broker, vhost, queue, max(1, count))
         if info.facts.queue_type == "stream":
             raise ActionRefusedError(f"{queue} is a stream, and RabbitMQ's `get` does not support streams.")
-        with connect(get_queue_amqp_address(broker, vhost, info), "Warren: gateway") as connection:
+        with _connect(broker, vhost, info) as connection:
             ready = fetch_queue_counts(connection, queue)[0] or 0
             channel = connection.channel()
             has_masks = False
@@ -71,6 +72,14 @@ def consume_messages(
         for position, one in enumerate(deliveries, 1)
     ]
     return messages, ready
+
+
+def _connect(broker: Broker, vhost: str, info: QueueInfo) -> Connection:
+    try:
+        return connect(get_queue_amqp_address(broker, vhost, info), "Warren: gateway")
+    except BrokerError as error:
+        error.remedy += f" Warren needs AMQP to check for masked values, unless you send a {REVEAL_HEADER} header."
+        raise
 
 
 def _remove(hold: QueueLock, channel: Channel, messages: Sequence[Delivery], *, rejects: bool = False) -> None:

@@ -11,16 +11,19 @@ from django.core.management import CommandError
 
 from brokers.messages.archive import archiving
 from brokers.messages.archive.safety_copies import store_safety_copies
-from brokers.messages.archive.storage import get_stored_messages
+from brokers.messages.archive.storage import get_messages_with_content, get_stored_messages
 from brokers.messages.content.decoding.values import MAX_BYTES
 from brokers.messages.content.reading import MASK
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
+from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Permission
 from tests.brokers.messages.test_messages_command import run
 from tests.messages.content.conftest import make_api_caller
 from tests.messages.content.test_planted_secret import make_operator
+from tests.support.messages.archive import read_body
 from tests.support.messages.scans import scan_queue
+from tests.support.warren.dashboard_server import free_port
 from tests.support.warren.pages import Page, signed_in
 
 __all__ = ["run"]
@@ -82,6 +85,16 @@ def test_failed_export_command_prints_and_removes_nothing(here, vhost, shop, run
     assert (status, "hunter2" in revealed) == (0, True)
 
 
+def test_export_that_cant_peek_first_fails_with_the_messages_in_the_archive(here, vhost, shop, run, capsys):
+    shop.channel.queue_declare("jobs", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
+    publish(shop, BODIES, "jobs")
+    shop.wait("jobs", 3)
+    with pytest.raises(CommandError, match="archive now has 3 messages"):
+        run("export", here.name, vhost, "jobs", "--archive", "--no-allow-policy")
+    assert not capsys.readouterr().out
+    assert [read_body(row) for row in get_messages_with_content().order_by("pk")] == BODIES
+
+
 def test_safety_copies_are_printed_with_masks_only_on_request(here, vhost, run):
     store_safety_copies(here, vhost, "dead", [(Delivery(1, False, b"", b"", NONE, BODIES[2]), "")], "sam")
     with pytest.raises(CommandError, match="--masked"):
@@ -127,3 +140,10 @@ def test_refused_gets_lose_no_message_at_its_delivery_limit(here, vhost, shop, a
     archived = get_stored_messages().count()
     shop.wait("jobs", 1 - archived)
     assert ("Moved to Warren's archive" in response.text) == bool(archived)
+
+
+def test_consuming_get_names_its_alternative_if_amqp_is_unreachable(here, vhost, shop, admin):
+    publish(shop, PLAIN)
+    Broker.objects.update(amqp_urls=f"amqp://127.0.0.1:{free_port()}", revision=here.revision + 1)
+    assert "Warren-Reveal-Reason" in get_through_gateway(admin, here, vhost, "dead", count=1).json()["reason"]
+    assert shop.bodies("dead") == PLAIN
