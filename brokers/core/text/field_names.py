@@ -61,8 +61,10 @@ class NamePatterns:
         return any(self.matches_whole(form) or self.matches_words(form) for form in forms)
 
     def matches_whole(self, name: str) -> bool:
-        name = normalize_field_name(name)
-        return name.endswith(self._suffixes) or self._whole.match(name) is not None
+        normalized = normalize_field_name(name)
+        if normalized.endswith(self._suffixes) and _DESCRIBING_PREFIXES.isdisjoint(split_words(name)[:1]):
+            return True
+        return self._whole.match(normalized) is not None
 
     def matches_words(self, name: str) -> bool:
         """Return whether a pattern matches words inside a name, and the name doesn't merely describe that value."""

@@ -11,7 +11,7 @@ from brokers.core.text.field_names import NamePatterns
 SECRET_NAMES: Final = (
     *("*password", "pwd", "passwd", "passphrase", "*secret", "secret_id", "*token", "credential"),
     *("*api_key", "access_key", "secret_key", "private_key", "signing_key", "encryption_key", "key_pem"),
-    *("authorization", "cookie", "*card_number", "cvv", "cvc"),
+    *("authorization", "cookie", '"pass"', "db_pass", "smtp_pass", "*card_number", "cvv", "cvc", "security_code"),
 )
 _PATTERNS: Final = NamePatterns(SECRET_NAMES)
 

@@ -148,6 +148,28 @@ def test_end_of_a_large_body_is_checked(encode, properties) -> None:
     assert b"hunter2" not in content.export().body
 
 
+@pytest.mark.parametrize(
+    ("body", "secret"),
+    [
+        ({"error": "401 for Basic dXNlcjpTM0NSRVQ=, retrying"}, "dXNlcjpTM0NSRVQ"),
+        ({"auth": "Basic YWRhOmh1bnRlcjIx"}, "YWRhOmh1bnRlcjIx"),
+        ({"pem": "-----BEGIN EC PRIVATE KEY-----\nMHcCAQ\nEEIPtB\n-----END EC PRIVATE KEY-----"}, "EEIPtB"),
+        (b"\xff-----BEGIN PRIVATE KEY-----\nMHcCAQ\nEEIPtB\n", "EEIPtB"),
+        *(({name: "hunter2"}, "hunter2") for name in ("pass", "DB_PASS", "smtpPass", "security_code")),
+        *(('{"password": "hunter2"}'.encode(codec), "hunter2") for codec in ("utf-16", "utf-16-le", "utf-16-be")),
+    ],
+)
+def test_credential_is_masked_in_its_usual_forms(body, secret) -> None:
+    assert secret.encode() not in read(body).export().body.replace(b"\0", b"")
+
+
+def test_values_that_only_resemble_credentials_stay_visible() -> None:
+    flags = dict.fromkeys(("has_password", "hasPassword", "is_secret", "HAS_TOKEN"), True)
+    body = flags | {"plan": "Basic Subscription", "boarding_pass": "7A", "key": "-----BEGIN PUBLIC KEY-----\nMFkw"}
+    assert not read(body).masked_value_count
+    assert not read('{"order": "1234567890"}'.encode("utf-16")).masked_value_count
+
+
 def test_body_that_decompresses_to_too_much_is_cut() -> None:
     content = read(gzip.compress(b"a " * (17 << 20)))
     assert (content.masked_value_count, len(content.export().body) < MAX_BYTES) == (1, True)

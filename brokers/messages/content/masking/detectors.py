@@ -5,6 +5,7 @@ Every pattern runs in linear time.
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -30,6 +31,14 @@ class Detector:
 def _has_valid_iban_checksum(iban: str) -> bool:
     compact = iban.replace(" ", "")
     return int("".join(str(int(character, 36)) for character in compact[4:] + compact[:4])) % 97 == 1
+
+
+def _is_token(text: str) -> bool:
+    """In ordinary text, `Basic` is followed by a word instead of a user and a password in Base64."""
+    if not text.startswith("Basic "):
+        return True
+    credentials = base64.b64decode(text.removeprefix("Basic ")).decode(errors="replace")
+    return ":" in credentials and credentials.isprintable() and "\ufffd" not in credentials
 
 
 DETECTORS: Final = {
@@ -65,9 +74,14 @@ DETECTORS: Final = {
         re.compile(r"(?<![\w-])[0-9]{3}-[0-9]{2}-[0-9]{4}(?![\w-])"),
     ),
     "token": Detector(
-        "Bearer tokens and JWTs",
-        re.compile("Bearer |eyJ"),
-        re.compile(r"(?<=Bearer )[\w.~+/=-]{8,}+|(?<![\w-])eyJ[\w-]++\.[\w-]++\.[\w-]*+"),
+        "Tokens and private keys",
+        re.compile("Bearer |Basic |eyJ|PRIVATE KEY"),
+        re.compile(
+            r"(?<=Bearer )[\w.~+/=-]{8,}+|(?<![\w-])eyJ[\w-]++\.[\w-]++\.[\w-]*+"
+            r"|Basic (?:[A-Za-z0-9+/]{4}){2,}+(?:[A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?"
+            r"|-----BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY-----[A-Za-z0-9+/=\\\s]++"
+        ),
+        _is_token,
     ),
     "url_password": Detector(
         "Credentials in URLs",

@@ -30,8 +30,8 @@ _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", 
 _TRUNCATION_MARGIN: Final = 1024
 # Before Python 3.11.5, a possessive group keeps what its last alternative consumed before failing, so order matters.
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
-# Text inside a binary body. Shorter runs of these bytes occur by chance.
-_READABLE_TEXT: Final = re.compile(rb"[ -~]{13,}")
+# ASCII or UTF-16 text inside a binary body. Shorter runs of these bytes occur by chance.
+_READABLE_TEXT: Final = re.compile(rb"[ -~\r\n]{13,}|(?:[ -~\r\n]\0){13,}+")
 _MAX_DECOMPRESSED: Final = 32 << 20
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
 _UNNAMED: Final = "Numbered fields are masked because their names are unknown. An administrator can upload the schema."
@@ -110,7 +110,15 @@ def _get_body_value(body: Body, rules: Rules) -> Any:
         return body.value
     if body.form is BodyForm.TEXT:
         return body.data.decode()
-    return [text.decode() for text in _READABLE_TEXT.findall(body.data)]
+    return _list_readable_texts(body.data)
+
+
+def _list_readable_texts(data: bytes) -> list[str]:
+    return [text.decode(_get_encoding(text)) for text in _READABLE_TEXT.findall(data)]
+
+
+def _get_encoding(text: bytes) -> str:
+    return "utf-8" if text[-1] else "utf-16-le"
 
 
 def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) -> Body:
@@ -126,7 +134,7 @@ def _build_masked_body(body: Body, value: Any, rules: Rules, original: bytes) ->
         data = value.encode()
     else:
         texts = iter(value)
-        data = _READABLE_TEXT.sub(lambda _: next(texts).encode(), body.data)
+        data = _READABLE_TEXT.sub(lambda match: next(texts).encode(_get_encoding(match[0])), body.data)
     if data == body.data and not (body.truncated and _must_hide_rest(body, original, rules)):
         return body
     if body.truncated:
@@ -146,7 +154,7 @@ def _must_hide_rest(body: Body, original: bytes, rules: Rules) -> bool:
         return True
     chunks = (data[at - _TRUNCATION_MARGIN : at + MAX_BYTES] for at in range(MAX_BYTES, len(data), MAX_BYTES))
     if body.form is not BodyForm.TEXT:
-        chunks = (b"\n".join(_READABLE_TEXT.findall(chunk)) for chunk in chunks)
+        chunks = ("\n".join(_list_readable_texts(chunk)).encode() for chunk in chunks)
     return any(has_sensitive_text(chunk, rules) for chunk in chunks)
 
 

@@ -9,7 +9,8 @@ RULES = (
         for name in (
             *("*password", "pwd", "passwd", "passphrase", "*secret", "secret_id", "*token", "credential"),
             *("*api_key", "access_key", "secret_key", "private_key", "signing_key", "encryption_key", "key_pem"),
-            *("authorization", "cookie", "*card_number", "cvv", "cvc"),
+            *("authorization", "cookie", '"pass"', "db_pass", "smtp_pass"),
+            *("*card_number", "cvv", "cvc", "security_code"),
         )
     ),
 )
