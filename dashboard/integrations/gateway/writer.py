@@ -19,6 +19,7 @@ from django.http.multipartparser import MultiPartParserError
 from brokers.core.text_encoding import FileError, decode_text, parse_json
 from brokers.messages.content.reading import MASKED_EXPORT, MASKED_HEADER, ContentReader
 from brokers.messages.reading.queue_lock import QueueBusyError
+from brokers.rabbitmq.definitions.users import keep_password, omits_password
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.http.client import BrokerResponse
 from brokers.rabbitmq.management.client import Management
@@ -81,7 +82,7 @@ class WriteHandler:
         place = {"vhost": vhost} if vhost else {}
 
         def forward_request() -> BrokerResponse:
-            sent = self._prepare_import(fields, vhost) if route.action == "definitions.import" else fields
+            sent = self._prepare_body(route.action, names, fields)
             self._refuse_if_harmful(WriteRequest(route.action, segments, {**path_names, **place}, sent))
             imported = _list_imported_vhosts(fields) if route.action == "definitions.import" and not vhost else set()
             missing = imported - self._fetch_vhost_names() if imported else set()
@@ -102,12 +103,17 @@ class WriteHandler:
             SHARED.invalidate()
         return convert_to_django_response(answer)
 
-    def _prepare_import(self, document: dict[str, Any], vhost: str) -> dict[str, Any]:
-        refuse_invalid_arguments(document, vhost)
+    def _prepare_body(self, action: str, names: Mapping[str, str], body: dict[str, Any]) -> dict[str, Any]:
+        """Check an import, and add the passwords that RabbitMQ would erase because the request omits them."""
+        calls = OperationCalls(get_http_clients_or_raise(self.broker).acting)
+        if action == "user.set" and omits_password(body):
+            current = calls.fetch_json("users", names["name"])
+            return keep_password(body, current) if current else body
+        if action != "definitions.import":
+            return body
+        refuse_invalid_arguments(body, names.get("vhost", ""))
         # RabbitMQ ignores users when it imports into one vhost.
-        if vhost:
-            return document
-        return keep_omitted_passwords(OperationCalls(get_http_clients_or_raise(self.broker).acting), document)
+        return body if "vhost" in names else keep_omitted_passwords(calls, body)
 
     def _refuse_if_harmful(self, request: WriteRequest) -> None:
         names = request.names

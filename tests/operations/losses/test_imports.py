@@ -73,6 +73,13 @@ def test_importing_a_user_without_a_password_hash_keeps_the_password(site, user,
         assert can_sign_in(site, user, "secret")
 
 
+def test_gateway_keeps_a_password_when_only_the_tags_change(site, user):
+    assert site.call_gateway("PUT", f"users/{user}", {"tags": "billing"}).status_code == 204
+    assert (site.rabbit.api("GET", f"users/{user}")["tags"], can_sign_in(site, user, "secret")) == (["billing"], True)
+    assert site.call_gateway("PUT", f"users/{user}", {"tags": "", "password_hash": ""}).status_code == 204
+    assert not can_sign_in(site, user, "secret")
+
+
 def test_import_sets_or_empties_a_password_if_the_file_does(site, user, run_import):
     run_import({"users": [{"name": user, "tags": [], "password": "other"}]})
     assert can_sign_in(site, user, "other")
