@@ -39,7 +39,7 @@ class RefusedError(PermissionDenied):
 # The opening words of the error message for each missing permission.
 _DOING = {
     Permission.PEEK: "Peeking at messages",
-    Permission.REPLAY: "Replaying messages",
+    Permission.REPLAY: "Replaying, archiving or publishing messages",
     Permission.PURGE: "Purging messages",
     Permission.CLOSE: "Closing connections",
     Permission.REVEAL: "Revealing masked data",

@@ -66,5 +66,5 @@ def test_error_mentions_the_missing_permission() -> None:
         require_permission(load_rights(noor), Permission.PEEK, make_broker("hidden"), "tenant-a")
     Grant.objects.update(may_peek=True)
     require_permission(load_rights(noor), Permission.PEEK, shop, "tenant-a")
-    with pytest.raises(RefusedError, match="Replaying messages on vhost tenant-a of shop"):
+    with pytest.raises(RefusedError, match="publishing messages on vhost tenant-a of shop"):
         require_permission(load_rights(noor), Permission.REPLAY, shop, "tenant-a")

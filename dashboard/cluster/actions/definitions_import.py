@@ -94,6 +94,7 @@ def _build_preview(actor: Actor, counter: QueueCounter, vhost: str, differences:
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {format_change_count(len(differences))}",
         losses=losses,
+        vhost=vhost,
         warning=access.warning,
         notes=(
             *(deleted if deletions else ()),

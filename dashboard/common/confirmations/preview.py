@@ -135,6 +135,8 @@ class Preview:
         """The vhost to show in the confirmation dialog, if the action affects only one."""
         if self.kind is DestructiveAction.REMOVE_BROKER:
             return ""
+        if self.kind is DestructiveAction.IMPORT:
+            return self.vhost
         vhosts = {loss.vhost for loss in self.losses}
         return self.vhost or (vhosts.pop() if len(vhosts) == 1 else "")
 

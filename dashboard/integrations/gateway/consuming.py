@@ -14,6 +14,7 @@ from brokers.messages.peek.planning import CrashProtection, RequeueMethod, can_r
 from brokers.messages.peek.report import PeekedMessage
 from brokers.messages.queues.counts import fetch_queue_counts, wait_for_requeue
 from brokers.messages.queues.facts import QueueInfo, fetch_queue_info, get_queue_amqp_address
+from brokers.messages.reading.memory_budget import REORDERED
 from brokers.messages.reading.queue_lock import QueueLock, lock_queue
 from brokers.messages.reading.read_decision import apply_temporary_policy, decide_from_info, protect_requeue
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
@@ -56,6 +57,8 @@ def consume_messages(
                         hold.copies.receive(channel, [delivery])
                     has_masks = bool(reader.read(delivery).masked_value_count)
             archived = 0
+            # A quorum queue puts requeued messages behind those that were requeued earlier.
+            is_reordered = min(hold.requeued_count, ready) > len(deliveries)
             if has_masks:
                 archived = _requeue(hold, info, channel, deliveries)
             else:
@@ -66,7 +69,7 @@ def consume_messages(
                 # A temporary policy must stay until then.
                 wait_for_requeue(connection, queue, ready - archived)
     if has_masks:
-        raise ActionRefusedError(_describe_refusal(archived + hold.rescued))
+        raise ActionRefusedError(_describe_refusal(archived + hold.rescued, is_reordered=is_reordered))
     messages = [
         PeekedMessage(position, RawMessage(one.exchange, one.routing_key, one.properties, one.body), one.redelivered)
         for position, one in enumerate(deliveries, 1)
@@ -115,11 +118,15 @@ def _requeue(hold: QueueLock, info: QueueInfo, channel: Channel, held: Sequence[
     if plan.give_back is RequeueMethod.NACK and len(doomed) < len(held):
         # The tag 0 stands for all unacked messages.
         channel.requeue(0, multiple=True)
+    if facts.queue_type == "quorum":
+        hold.record_requeued_messages(max(hold.requeued_count, len(held)) - len(doomed))
     return len(doomed)
 
 
-def _describe_refusal(archived: int) -> str:
+def _describe_refusal(archived: int, *, is_reordered: bool) -> str:
     refusal = f"Nothing was consumed, because a message has masked values that would be lost. {_HOW_TO_READ}"
+    if is_reordered:
+        refusal += f" {REORDERED}"
     return f"{refusal} Moved to Warren's archive, at their delivery limit: {archived}." if archived else refusal
 
 

@@ -18,11 +18,12 @@ from brokers.messages.tap.plan import TapPlan
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import build_streaming_response, reload_rights
 from dashboard.accounts.guards import get_broker_or_404
+from dashboard.accounts.rights import Permission
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.quantities import accept_text
 from dashboard.core.api.schemas import StrictSchema, validate_storable_text
-from dashboard.messages.actions.reveal import MAX_REASON
+from dashboard.messages.actions.reveal import MAX_REASON, get_masked_or_unmasked_content_reader
 from dashboard.messages.actions.tap import TapRequest, TapSession, preview_tap
 from dashboard.messages.actions.tap_feed import iter_event_batches
 from dashboard.messages.api.message_export import MEDIA_TYPES
@@ -97,6 +98,9 @@ def run_tap(request: HttpRequest, broker_id: int, body: TapIn) -> StreamingHttpR
     actor = get_api_actor(request)
     target = TapTarget(body.vhost, body.kind, body.name)
     tap = TapRequest(get_broker_or_404(actor.rights, broker_id), target, body.duration_s, body.reveal)
+    if not actor.rights.has_permission(Permission.REVEAL, broker_id, body.vhost):
+        # With a reason, this records the attempt and raises, before the response has begun.
+        get_masked_or_unmasked_content_reader(actor, tap.broker, body.vhost, body.name, body.reveal, scope="live tap")
     session = TapSession(actor, tap, partial(reload_rights, request))
 
     def iter_lines() -> Iterator[bytes]:

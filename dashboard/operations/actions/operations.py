@@ -93,10 +93,12 @@ def run(
             check_change_is_safe(broker, change)
             ignored = describe_ignored_default_queue_type(counter.calls, step)
             missing = describe_missing_dead_letter_exchanges(counter.calls, [step])
-            if consent.requires_message_count:
+            side_effects = () if consent.requires_message_count else find_side_effect_losses(counter, [step])
+            # A refusal names the count to confirm, which includes the messages that the request names.
+            if consent.requires_message_count or any(loss.is_harmful for loss in side_effects):
                 preview = _build_preview(counter, step, change)
             else:
-                preview = _build_bare_preview(broker, step, change, find_side_effect_losses(counter, [step]))
+                preview = _build_bare_preview(broker, step, change, side_effects)
         allowance = require_confirmation(actor, preview, consent)
         with audit_operation(
             actor, broker, operation.name, operation, step.values, **allowance.to_audit_log_details()

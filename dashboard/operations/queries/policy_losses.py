@@ -57,12 +57,15 @@ def count_messages_lost_by_policy_edits(
     if is_unchanged or all(RELEVANT_KEYS.isdisjoint(policy.keys) for policy in involved):
         return
     version = counter.calls.fetch_version()
+    rejects = any(str(edit.policy.keys.get("overflow")).startswith("reject") for edit in edits if edit.policy)
     lowered = find_limits_lowered_by_edits(vhost, counter.list_queue_settings(vhost), policies, edits, version)
     for queue in counter.iter_queues(vhost, lowered):
         name = queue["name"]
         limits = lowered[name]
         delivery_limit = limits.pop(DELIVERY_LIMIT, None)
         messages, detail = _count_dropped_messages(counter, queue, limits) if limits else (0, "")
+        if rejects and messages and queue.get("type") == "classic":
+            detail += " A classic queue drops the excess even with reject-publish."
         if delivery_limit is not None and (total := counter.count_messages(queue).total) != 0:
             risk = f"The delivery limit becomes {delivery_limit:,.0f}, so the next requeue can destroy these messages."
             detail = risk if messages == 0 else f"{detail} {risk}"

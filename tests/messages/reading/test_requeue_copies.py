@@ -12,6 +12,7 @@ from brokers.messages.delivery_limit.requeue_verdicts import settle_requeue_copi
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek.peeking import peek_queue
 from brokers.messages.queues import facts
+from brokers.messages.reading.memory_budget import REORDERED
 from brokers.messages.replay.spec import MessageSelection, Target
 from tests.messages.auto_scans.site import build_body, poll_now
 from tests.messages.content.conftest import make_api_caller
@@ -152,6 +153,19 @@ def test_refused_gateway_get_keeps_messages_that_arrived_over_their_limit(incide
     for _ in range(2):
         assert "Nothing was consumed" in make_api_caller(incident.admin)("POST", url, body).text
         incident.wait_until_ready("dead")
+
+
+def test_refused_gateway_get_reports_that_it_changed_the_order(incident):
+    incident.channel.queue_purge("dead")
+    for body in (b'{"password": "hunter2"}', b"2", b"3"):
+        incident.channel.basic_publish("", "dead", body)
+    incident.published["dead"] = 3
+    incident.wait_until_ready("dead")
+    body = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+    url = f"/rabbitmq/{incident.broker.pk}/api/queues/{incident.vhost}/dead/get"
+    assert REORDERED not in make_api_caller(incident.admin)("POST", url, body).text
+    peek(incident)
+    assert REORDERED in make_api_caller(incident.admin)("POST", url, body).text
 
 
 def test_copies_dont_count_as_messages_that_left(incident):

@@ -157,7 +157,7 @@ def test_denials_come_before_any_broker_read(untouched_broker):
 
 def test_mcp_denial_is_audited(untouched_broker):
     set_caller(Role.OPERATOR, Permission.PEEK)
-    with pytest.raises(ToolCallError, match="Replaying messages"):
+    with pytest.raises(ToolCallError, match="Replaying, archiving or publishing"):
         replay_messages(untouched_broker.name, "/", "dead", confirm="code")
     entry = AuditEntry.objects.get()
     assert (entry.action, entry.outcome, entry.intent["to_vhost"]) == ("letters.replay", "refused", "/")

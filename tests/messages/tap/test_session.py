@@ -108,10 +108,13 @@ def test_reveal_requires_its_permission_and_is_audited(here, vhost, channel):
     Grant.objects.update(may_peek=True)
     with watch(here, vhost, reveal="ticket 7", **as_member(user)) as session:
         assert session.end_reason.startswith("Revealing masked data")
+    body = {"vhost": vhost, "kind": "queue", "name": "work", "reveal": "ticket 7"}
+    assert signed_in(user).post(f"/api/v1/brokers/{here.pk}/tap", body, "application/json").status_code == 403
     with watch(here, vhost, reveal="ticket 7") as session:
         publish(channel, "orders", "order.new", b'{"name":"Zebulon"}')
         assert read_bodies(session, 1) == [b'{"name":"Zebulon"}']
     assert [one.outcome for one in AuditEntry.objects.filter(action="letters.reveal").order_by("pk")] == [
+        "refused",
         "refused",
         "done",
     ]

@@ -69,6 +69,21 @@ def test_changes_that_keep_a_route_need_no_consent(site):
     assert site.run("queue.delete", name="second").status_code == 200
 
 
+def test_refusal_names_the_count_that_confirms_a_deletion(site):
+    site.add_dead_letter_route(20)
+    site.fill("dead", 60)
+    assert "set `expected_messages` to 80." in site.run("queue.delete", name="dead").json()["detail"]
+    assert site.run("queue.delete", name="dead", expected_messages=80).status_code == 200
+
+
+def test_refusal_explains_that_reject_publish_doesnt_protect_a_classic_queue(site):
+    site.declare("orders", 5)
+    policy = {**TTL, "definition": {"max-length": 2, "overflow": "reject-publish"}}
+    assert "even with reject-publish" in site.run("policy.set", **policy).json()["detail"]
+    assert site.run("policy.set", **policy, expected_messages=3).status_code == 200
+    assert site.count("orders") == 2
+
+
 def test_route_of_only_some_messages_counts(site):
     site.declare("orders", dead_letter_exchange="dlx")
     site.bind("events", "topic", "orders", "#")
