@@ -158,14 +158,14 @@ def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
 
 
 @pytest.mark.slow
-def test_without_the_policymaker_tag_the_dialog_shows_the_command(broker, site, admin):
+def test_without_the_policymaker_tag_the_dialog_links_to_the_command(broker, site, admin):
     user, password = broker.make_monitoring_user(site.vhost)
     try:
         broker.api("PUT", f"permissions/{site.vhost}/{user}", {"configure": ".*", "write": ".*", "read": ".*"})
         site.broker = register_test_broker(replace(broker, username=user, password=password), "hosted")
         dialog = open_dialog(site, admin, mode="collect")
         if broker.release >= (4, 3):
-            assert "rabbitmqctl set_policy" in dialog.text
+            assert "rabbitmqctl set_operator_policy" in dialog.follow("Remove the limit yourself…").text
             assert "Start moving messages" not in dialog.text
         else:
             dialog.press("Start moving messages", collect_policy="on")

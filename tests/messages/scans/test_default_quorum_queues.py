@@ -7,8 +7,7 @@ from itertools import islice
 
 import pytest
 
-from brokers.messages.models import ArchivedMessage
-from tests.support.messages.archive import read_body
+from tests.support.messages.archive import get_visible_rows, read_body
 from tests.support.messages.dead_letters import Shop, register_test_broker
 from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.brokers import TestBroker
@@ -64,6 +63,6 @@ def test_scan_loses_nothing_after_the_limit_was_lowered(broker: TestBroker, vhos
     shop.wait("dead", COUNT)
     broker.api("PUT", f"policies/{vhost}/low", {"pattern": "^dead$", "definition": {"delivery-limit": 2}})
     scan = scan_queue(register_test_broker(broker), vhost)
-    archived = [read_body(row) for row in ArchivedMessage.objects.all()]
+    archived = [read_body(row) for row in get_visible_rows()]
     assert scan.archived == len(archived)
     assert sorted(archived + shop.bodies("dead")) == bodies
