@@ -159,10 +159,12 @@ def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
 
 @pytest.mark.slow
 def test_without_the_policymaker_tag_the_dialog_links_to_the_command(broker, site, admin):
+    site.declare("orders", 0, "quorum", **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE})
     user, password = broker.make_monitoring_user(site.vhost)
     try:
         broker.api("PUT", f"permissions/{site.vhost}/{user}", {"configure": ".*", "write": ".*", "read": ".*"})
         site.broker = register_test_broker(replace(broker, username=user, password=password), "hosted")
+        site.poll()
         dialog = open_dialog(site, admin, mode="collect")
         if broker.release >= (4, 3):
             assert "rabbitmqctl set_operator_policy" in dialog.follow("Remove the limit yourself…").text
