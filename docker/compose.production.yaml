@@ -38,12 +38,6 @@ x-warren: &warren
   security_opt: [no-new-privileges]
   restart: unless-stopped
 
-# Passes in an image from before 1.1, which has no probe.
-x-probe-code: &probe-code >-
-  import importlib.util, runpy;
-  probe = 'dashboard.install.probe';
-  importlib.util.find_spec(probe) and runpy.run_module(probe, run_name='__main__')
-
 x-probe: &probe
   interval: 10s
   timeout: 8s
@@ -72,7 +66,8 @@ services:
     security_opt: [no-new-privileges]
     restart: unless-stopped
 
-  # Creates the tables and the first administrator. The other services wait for it to finish.
+  # Creates the tables and the first administrator, or migrates once the old containers have stopped. The other
+  # services wait for it to finish.
   prepare:
     <<: *warren
     command: [prepare, --wait, "120"]
@@ -84,7 +79,7 @@ services:
     healthcheck:
       disable: true
 
-  # Two services of each type, so that an upgrade can replace one at a time without interrupting pages or polling.
+  # Two services of each type, so that a crash or a restart of one doesn't interrupt pages or polling.
   web: &web
     <<: *warren
     command: [run, web]
@@ -94,21 +89,21 @@ services:
     command: [run, worker]
     healthcheck:
       <<: *probe
-      test: [CMD, python, -c, *probe-code, ready, worker]
+      test: [CMD, python, -m, dashboard.install.probe, ready, worker]
 
   jobs: &jobs
     <<: *warren
     command: [run, jobs]
     healthcheck:
       <<: *probe
-      test: [CMD, python, -c, *probe-code, ready, jobs]
+      test: [CMD, python, -m, dashboard.install.probe, ready, jobs]
 
   beat: &beat
     <<: *warren
     command: [run, beat]
     healthcheck:
       <<: *probe
-      test: [CMD, python, -c, *probe-code, ready, beat]
+      test: [CMD, python, -m, dashboard.install.probe, ready, beat]
 
   web-2: *web
   worker-2: *worker

@@ -15,11 +15,10 @@ from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.core.config.keys.required import verify_archive_is_readable
 from dashboard.install.backup.contents import BackupError
-from dashboard.install.backup.databases import find_unknown_migrations
 from dashboard.install.backup.restore import prevent_warren_from_starting
 from dashboard.install.message_loss import count_losses, require_confirmed_loss
-from dashboard.install.preparation import list_unapplied_migrations
 from dashboard.install.rollback_guard import drop_rollback_guard
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 
 _STORE_IN_ROW = """
     UPDATE letters_inboxletter
@@ -45,7 +44,7 @@ class DecryptionOutcome:
 def decrypt_archive(expected_messages: int) -> DecryptionOutcome:
     """Raises BackupError, WrongKeysError, UnconfirmedLossError and ArchiveUnreadableError."""
     with prevent_warren_from_starting():
-        if list_unapplied_migrations() or find_unknown_migrations(connection):
+        if list_unapplied_migrations() or list_unknown_migrations():
             raise BackupError("The database is from another version of Warren. Nothing was changed.")
         verify_archive_is_readable()
         undo = ArchiveSegment.objects.exclude(job_id=None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -15,7 +15,6 @@ from django.conf import settings
 from django.contrib.staticfiles.finders import get_finders
 from django.core.management import call_command
 from django.db import DEFAULT_DB_ALIAS, connections
-from django.db.migrations.executor import MigrationExecutor
 
 from brokers.registry import config
 from brokers.registry.services import (
@@ -28,13 +27,13 @@ from dashboard.accounts import first_admin
 from dashboard.accounts.audit import act, get_startup_actor
 from dashboard.accounts.rights import Role
 from dashboard.core.config.data_folder import FILES_DIR
-from dashboard.core.config.keys.required import WrongKeysError, verify_keys_for_upgrade
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
 from dashboard.install.empty_database import create_if_empty
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.rollback_guard import create_rollback_guard
-from dashboard.install.supervisor.start_checks import CannotStartError
+from dashboard.install.schema import list_unapplied_migrations
+from dashboard.install.upgrade import Say, apply_migrations, guard_upgrade, require_keys_for_upgrade
 
 # Packages that provide static files. Their versions stand in for the files' content in the fingerprint.
 _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")
@@ -56,15 +55,16 @@ class PrepareOutcome:
 
 
 def prepare_installation(
-    addresses: Iterable[str], say: Callable[[str], object], *, strict: bool = False
+    addresses: Iterable[str], say: Say, *, strict: bool = False, wait_s: float = 0
 ) -> PrepareOutcome:
     """Bring the installation up to date, and register the brokers at the given URLs.
 
     Several processes can safely call this at once. If `strict` is true and WARREN_BROKER_CONFIG is invalid, creating
-    the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
+    the first administrator is skipped. Before a migration, another version gets `wait_s` seconds to stop.
+    Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
-        database = _create_or_migrate_database(say)
+        database = _create_or_migrate_database(say, wait_s)
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         create_rollback_guard()
@@ -79,34 +79,16 @@ def prepare_installation(
         return PrepareOutcome(database, brokers, sign_in, invalid_config=invalid)
 
 
-def _create_or_migrate_database(say: Callable[[str], object]) -> list[str]:
-    if create_if_empty(connections[DEFAULT_DB_ALIAS]):
+def _create_or_migrate_database(say: Say, wait_s: float) -> list[str]:
+    database = connections[DEFAULT_DB_ALIAS]
+    if create_if_empty(database):
         return ["The database was created."]
     if not list_unapplied_migrations():
         return []
-    try:
-        # Check the keys first, because a refused upgrade can't reverse its migrations.
-        verify_keys_for_upgrade()
-    except WrongKeysError as error:
-        raise CannotStartError(str(error)) from error
-    say("Migrating the database. This can take a few minutes.")
-    apply_migrations()
+    require_keys_for_upgrade()
+    with guard_upgrade(say, wait_s=wait_s):
+        apply_migrations(database)
     return ["The database was migrated."]
-
-
-def list_unapplied_migrations(alias: str = DEFAULT_DB_ALIAS) -> list[str]:
-    """Return the migrations that a database lacks, as `app.name`. Raises DatabaseError."""
-    executor = MigrationExecutor(connections[alias])
-    plan = executor.migration_plan(executor.loader.graph.leaf_nodes())
-    return [f"{migration.app_label}.{migration.name}" for migration, _backwards in plan]
-
-
-def apply_migrations() -> bool:
-    """Apply any missing migrations, and return whether there were any."""
-    if not list_unapplied_migrations():
-        return False
-    call_command("migrate", interactive=False, verbosity=0)
-    return True
 
 
 def collect_static_files_if_changed() -> bool:
@@ -117,7 +99,7 @@ def collect_static_files_if_changed() -> bool:
         return False
     stamp.unlink(missing_ok=True)
     # Delete the files that will be collected, because a new package's files can have older timestamps than the previous
-    # version's. Keep all other files: an older web process may still serve them, and the folder may be shared.
+    # version's. Keep all other files, because the folder may be shared.
     for name, _ in _iter_static_files():
         Path(settings.STATIC_ROOT, name).unlink(missing_ok=True)
     call_command("collectstatic", interactive=False, verbosity=0)

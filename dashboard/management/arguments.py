@@ -98,7 +98,13 @@ def _add_prepare_arguments(parser: ArgumentParser) -> None:
         type=build_float_type("seconds"),
         default=0,
         metavar="SECONDS",
-        help="how long to wait for the database and Redis; if not set, an unusable Redis is only a warning",
+        help="how long to wait for the database, for Redis and for another version to stop; "
+        "if not set, an unusable Redis is only a warning",
+    )
+    parser.add_argument(
+        "--skip-if-running",
+        action="store_true",
+        help="if another version is running, only check the settings and keys",
     )
     parser.add_argument(
         "--files-only",

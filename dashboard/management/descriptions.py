@@ -47,7 +47,7 @@ DESCRIPTIONS: Final = {
     "move-to": "Copy all data, including history, to a PostgreSQL database. Stop Warren first.",
     "prepare": (
         "Check the settings, keys and Redis, migrate the database, collect static files, create the first "
-        "administrator and register the brokers in WARREN_BROKERS. Run this before starting a new version. It is safe "
+        "administrator and register the brokers in WARREN_BROKERS. Stop the previous version first. It is safe "
         "to run on several machines at once."
     ),
     "problems": "List problems, most severe first.",

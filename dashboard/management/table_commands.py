@@ -10,8 +10,7 @@ from typing import Any
 
 from django.conf import settings
 from django.core.management.base import CommandError
-from django.db import DatabaseError, OperationalError, ProgrammingError, connection
-from django.db.migrations.executor import MigrationExecutor
+from django.db import OperationalError, ProgrammingError, connection
 
 from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.models import Broker
@@ -19,6 +18,7 @@ from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.required import WrongKeysError, verify_and_record_keys
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 from dashboard.install.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 from dashboard.integrations.cli.main import get_error_status
 from dashboard.integrations.cli.output import CliError, discard_stdout
@@ -45,7 +45,7 @@ class LocalFlowCommand(WarrenCommand):
                 # Flows print to the standard streams, but `call_command` can pass others.
                 redirect_stdout(options.get("stdout") or sys.stdout),
                 redirect_stderr(options.get("stderr") or sys.stderr),
-                convert_db_errors_to_command_errors(),
+                use_database(),
             ):
                 status = self.run_flow(argparse.Namespace(**options))
         except (ActionRefusedError, CliError, CommandError, ContentUnavailableError) as error:
@@ -61,21 +61,29 @@ class LocalFlowCommand(WarrenCommand):
 
 @contextmanager
 def convert_db_errors_to_command_errors() -> Iterator[None]:
-    """Convert database errors in the `with` block to CommandError.
-
-    If the cause is an unapplied migration, the message says how to migrate. This is checked only after an error,
-    because loading the migrations takes longer than running most commands.
-    """
     try:
         yield
     except (OperationalError, ProgrammingError) as error:
-        if not _are_tables_missing():
-            raise CommandError(f"The database returned an error:  {error}") from error
+        raise CommandError(f"The database returned an error: {error}") from error
+
+
+@contextmanager
+def use_database() -> Iterator[None]:
+    """Run the block only if the database matches this version. Raises CommandError, also for a database error."""
+    with convert_db_errors_to_command_errors():
+        require_matching_database()
+        yield
+
+
+def require_matching_database() -> None:
+    if list_unknown_migrations():
+        raise CommandError(f"A newer version of Warren has migrated {_describe_database()}. Use that version.")
+    if list_unapplied_migrations():
         raise CommandError(
             f"Warren's tables are missing or out of date in {_describe_database()}. "
             f"Run `{COMMAND} migrate`, or start Warren with "
             f"`{COMMAND} up`. Also check that WARREN_DATA_DIR is Warren's data folder."
-        ) from error
+        )
 
 
 def require_usable_keys() -> None:
@@ -106,14 +114,6 @@ def describe_current_installation() -> str:
     if address := get_url_of_running_instance(settings.WARREN_DATA_DIR):
         return f"{detail} That installation is running at {address}."
     return f"{detail} `{COMMAND} up` is not running there. For another installation, set WARREN_DATA_DIR."
-
-
-def _are_tables_missing() -> bool:
-    try:
-        executor = MigrationExecutor(connection)
-        return bool(executor.migration_plan(executor.loader.graph.leaf_nodes()))
-    except DatabaseError:
-        return False
 
 
 def _describe_database() -> str:

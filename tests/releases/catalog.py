@@ -14,8 +14,6 @@ RELEASES = sorted(path.name for path in FOLDER.iterdir() if COMMIT.fullmatch(pat
 # The release whose interfaces are recorded. The others have only their data.
 BASELINE = "7025d514"
 BASELINE_VERSION = "1.3.0"
-# The releases whose tables today's schema still has.
-ROLLING = ("a53e2333", "75d8a28b", BASELINE)
 ENGINES = ("sqlite", "postgresql")
 DATA = "data.tar.xz"
 

@@ -10,7 +10,7 @@ from tests.alerts.receivers import http_receiver
 from tests.apps.scorecard.application import Application, Delivery, dead_letter_to
 from tests.apps.scorecard.broker import start_broker
 from tests.apps.scorecard.workload import Setup, Workload
-from tests.releases.catalog import ROLLING
+from tests.releases.catalog import BASELINE
 from tests.releases.installation import create_empty_installation
 from tests.releases.scenarios.program import ENVIRONMENT, connect_program
 from tests.releases.source import extract_source
@@ -45,7 +45,7 @@ def start_traffic(app: Application) -> None:
         channel.queue_bind(app.declare_unbound("error.reports"), app.name, healthy)
 
 
-@pytest.mark.parametrize("release", ROLLING)
+@pytest.mark.parametrize("release", ["a53e2333", "75d8a28b", BASELINE])
 def test_upgrade_repeats_and_resolves_nothing(release, tmp_path):
     source = extract_source(release)
     workload = Workload("upgrade", "app", start_traffic, Setup("upgrade", is_production=False), fault_s=FAULT_S)

@@ -32,11 +32,10 @@ from dashboard.install.backup.databases import (
     build_read_only_sqlite_settings,
     build_writable_sqlite_settings,
     describe_database,
-    find_unknown_migrations,
     open_temporary_connection,
     switch_default_database,
 )
-from dashboard.install.preparation import list_unapplied_migrations
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 
 _ALIAS = "backup"
 
@@ -142,7 +141,7 @@ def create_temp_file_next_to(path: Path) -> Iterator[Path]:
 def _copy_database_to_file(part: Path) -> BackupOutcome:
     source = connections[DEFAULT_DB_ALIAS]
     where = describe_database(source)
-    if find_unknown_migrations(source):
+    if list_unknown_migrations():
         raise BackupError(
             f"The tables in {where} were created by a newer version of Warren. Back up with that version."
         )

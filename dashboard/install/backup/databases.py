@@ -10,13 +10,13 @@ from typing import Any
 from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, OperationalError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.migrations.loader import MigrationLoader
 from django.db.utils import ConnectionHandler
 
 from brokers.core import clock
 from brokers.core.units.plurals import pluralize
 from dashboard.core.config.postgresql import is_behind_connection_pooler
 from dashboard.install.backup.contents import BackupError, build_read_only_uri
+from dashboard.install.schema import OWN_APPS
 
 # Their tables describe one database, so they are neither backed up nor replaced.
 _LOCAL_APPS = frozenset({"backup", "keys", "periodic"})
@@ -145,21 +145,9 @@ def _count_other_connections(connection: BaseDatabaseWrapper) -> tuple[int, str]
     return count, hosts
 
 
-def find_unknown_migrations(connection: BaseDatabaseWrapper) -> list[str]:
-    """Return the applied migrations that this version of Warren doesn't have.
-
-    If there are any, a newer version has migrated the database.
-    """
-    loader = MigrationLoader(connection)
-    own = get_backup_app_labels() | _LOCAL_APPS
-    unknown = [key for key in loader.applied_migrations if key[0] in own and key not in loader.graph.nodes]
-    return sorted(".".join(key) for key in unknown)
-
-
 def get_backup_app_labels() -> frozenset[str]:
     """Return the labels of the Django apps that are backed up: Warren's own apps and allauth's MFA app."""
-    prefixes = ("brokers.", "dashboard.", "allauth.mfa")
-    return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(prefixes)) - _LOCAL_APPS
+    return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(OWN_APPS)) - _LOCAL_APPS
 
 
 def describe_database(connection: BaseDatabaseWrapper) -> str:

@@ -44,15 +44,14 @@ from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import (
     build_writable_sqlite_settings,
     describe_database,
-    find_unknown_migrations,
     is_corruption,
     open_temporary_connection,
     switch_default_database,
 )
 from dashboard.install.backup.models import RolledBackAccess
 from dashboard.install.empty_database import create_schema
-from dashboard.install.preparation import list_unapplied_migrations
 from dashboard.install.rollback_guard import drop_rollback_guard
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 
 _ALIAS = "salvage"
 # These only describe the stored messages, so losing them needs no flag.
@@ -86,7 +85,7 @@ def find_reason_to_rebuild() -> str:
                 cursor.execute("PRAGMA integrity_check(1)")
                 if cursor.fetchone() != ("ok",):
                     return "is damaged"
-        if find_unknown_migrations(connection):
+        if list_unknown_migrations():
             return "is from a newer version of Warren"
         missing = {model._meta.db_table for model in apps.get_models()} - set(connection.introspection.table_names())
         return "is missing tables" if missing and not list_unapplied_migrations() else ""

@@ -13,7 +13,6 @@ from typing import Any, BinaryIO
 
 import dj_database_url
 from django.conf import settings
-from django.core.management import call_command
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
@@ -39,7 +38,6 @@ from dashboard.install.backup.databases import (
     build_read_only_sqlite_settings,
     build_writable_sqlite_settings,
     describe_database,
-    find_unknown_migrations,
     is_same_database,
     open_temporary_connection,
     require_exclusive_access,
@@ -48,8 +46,9 @@ from dashboard.install.backup.databases import (
 from dashboard.install.backup.models import RolledBackAccess
 from dashboard.install.backup.rebuild import Rebuild, find_reason_to_rebuild, rebuild_database
 from dashboard.install.backup.replacement import Replacement, replace_all_rows
-from dashboard.install.preparation import list_unapplied_migrations
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 from dashboard.install.supervisor.start_checks import lock_data_folder
+from dashboard.install.upgrade import apply_migrations
 
 _ALIAS, _SOURCE = "other", "source"
 _OLD_NEWS_MS = HOUR_MS
@@ -189,7 +188,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
     with prevent_warren_from_starting(), open_temporary_connection(_ALIAS, target_settings) as target:
         if list_unapplied_migrations():
             raise BackupError("The current database has an older schema. Run `migrate` first, or start Warren once.")
-        if find_unknown_migrations(connections[DEFAULT_DB_ALIAS]):
+        if list_unknown_migrations():
             raise BackupError("The current database is from a newer version of Warren. Move it with that version.")
         verify_data_is_readable()
         if is_same_database(connections[DEFAULT_DB_ALIAS], target):
@@ -237,7 +236,7 @@ def _prepare_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> N
     """
     require_exclusive_access(target)
     name = describe_database(target)
-    if find_unknown_migrations(target):
+    if list_unknown_migrations(target.alias):
         raise BackupError(f"The tables in {name} were created by a newer version of Warren. Upgrade Warren first.")
     if rows.has_rows(target) and not replace:
         archived = count_archived_messages(target)
@@ -249,14 +248,14 @@ def _prepare_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> N
             f"brokers.{exception}"
         )
     if list_unapplied_migrations(target.alias):
-        call_command("migrate", database=target.alias, interactive=False, verbosity=0)
+        apply_migrations(target)
 
 
 @contextmanager
 def _open_and_migrate_backup(path: Path) -> Iterator[None]:
     """Open a backup as a temporary Django database. A backup from an older version is copied and migrated first."""
     with open_temporary_connection(_ALIAS, build_read_only_sqlite_settings(path)) as file:
-        if find_unknown_migrations(file):
+        if list_unknown_migrations(file.alias):
             raise BackupError("The backup was created by a newer version of Warren. Upgrade Warren first.")
         if not list_unapplied_migrations(file.alias):
             yield

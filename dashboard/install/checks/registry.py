@@ -98,23 +98,19 @@ CHECKS = (
         warns=_SETUP,
     ),
     Check(
+        "version",
+        "dashboard.install.checks.service_checks.check_for_newer_schema",
+        Stage.ALL,
+        needs=("database",),
+        public=("", "A newer version of Warren has migrated the database."),
+    ),
+    Check(
         "migrations",
         "dashboard.install.checks.service_checks.check_migrations",
         Stage.ALL,
-        needs=("database",),
+        needs=("database", "version"),
         is_transient=True,
-        public=(
-            "All migrations are applied.",
-            f"The schema doesn't fit this version. Run `{COMMAND} migrate` if it is older, or upgrade if it is newer.",
-        ),
-    ),
-    # Old processes keep running on the new schema during a rolling upgrade.
-    Check(
-        "version",
-        "dashboard.install.checks.service_checks.check_for_newer_schema",
-        Stage.DOCTOR,
-        warns=_SETUP,
-        needs=_TABLES,
+        public=("All migrations are applied.", f"Migrations are missing. Run `{COMMAND} migrate`."),
     ),
     Check("keys", "dashboard.install.checks.key_check.check_key_matches_database", _SETUP, needs=_TABLES),
     Check(

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from django.conf import settings
 from django.db import connection
-from django.db.migrations.executor import MigrationExecutor
 
 from brokers.core import clock
 from brokers.polling.models import PollState
@@ -17,7 +16,7 @@ from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
 from dashboard.core.config.postgresql import is_behind_connection_pooler
-from dashboard.install.checks.schema import find_schema_conflict
+from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 from dashboard.install.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
 
 # The maximum clock skew. Each machine computes due times and ages with its own clock.
@@ -25,10 +24,6 @@ _MOST_APART_S = 2.0
 # The SQLite release that fixed the WAL-reset bug, and its backports: https://sqlite.org/wal.html#walresetbug
 _WAL_RESET_FIX = (3, 51, 3)
 _WAL_RESET_BACKPORTS = {(3, 44): (3, 44, 6), (3, 50): (3, 50, 7)}
-
-
-# New migrations only arrive with a restart, so a positive result can be cached.
-_migrated = False
 
 
 def check_database() -> Finding:
@@ -63,32 +58,20 @@ def check_sqlite_version() -> Iterator[Finding]:
 
 
 def check_migrations() -> Finding:
-    """Check that the database has this version's migrations, and still fits its models. Raises DatabaseError."""
-    global _migrated  # noqa: PLW0603
-    if not _migrated:
-        executor = MigrationExecutor(connection)
-        _migrated = not executor.migration_plan(executor.loader.graph.leaf_nodes())
-    named = describe_database_settings(connection.settings_dict)
-    if not _migrated:
+    """Check that the database has this version's migrations. Raises DatabaseError."""
+    if list_unapplied_migrations():
+        named = describe_database_settings(connection.settings_dict)
         return Finding("Migrations", f"Migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
-    # Another version can migrate or restore the database while this process is running.
-    if conflict := find_schema_conflict():
-        return Finding(
-            "Migrations",
-            f"This version of Warren can't use {named}: {conflict}.",
-            "Run the version that last migrated the database, or restore a backup.",
-        )
     return Finding("Migrations", "All migrations are applied.")
 
 
 def check_for_newer_schema() -> Iterator[Finding]:
-    loader = MigrationExecutor(connection).loader
-    if unknown := [key for key in loader.applied_migrations if key not in loader.graph.nodes]:
+    if unknown := list_unknown_migrations():
         named = describe_database_settings(connection.settings_dict)
         yield Finding(
             "Migrations",
-            f"A newer version of Warren has migrated {named} ({'.'.join(unknown[-1])}).",
-            "Upgrade this installation to the same version.",
+            f"A newer version of Warren has migrated {named} ({unknown[-1]}).",
+            "Run that version here too, or roll back with the backup from before the upgrade.",
         )
 
 

@@ -19,7 +19,7 @@ from brokers.messages.archive.segments import read_intact_segment
 from dashboard.core.config.keys.fingerprints import describe_keys
 from dashboard.install.backup.backup_writer import BackupOutcome, write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts
-from dashboard.install.preparation import list_unapplied_migrations
+from dashboard.install.schema import list_unapplied_migrations
 from dashboard.management.base import WarrenCommand
 
 

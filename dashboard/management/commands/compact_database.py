@@ -11,11 +11,11 @@ from brokers.messages.archive.compaction import compact_database
 from brokers.messages.archive.conversion import get_unconverted_rows
 from brokers.messages.errors import MessagesError
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import use_database
 
 
 class Command(WarrenCommand):
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **_options: Any) -> None:
         try:
             compact_database()

@@ -14,7 +14,7 @@ from brokers.polling import clock_reset
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import use_database
 
 
 class Command(WarrenCommand):
@@ -24,7 +24,7 @@ class Command(WarrenCommand):
     is behind.
     """
 
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         """List the brokers that have history in the future, and delete that history if `--yes` is given."""
         at_ms = clock.now_ms()

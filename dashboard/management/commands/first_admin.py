@@ -7,11 +7,11 @@ from typing import Any
 from dashboard.accounts import first_admin
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import use_database
 
 
 class Command(WarrenCommand):
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **_options: Any) -> None:
         admin = first_admin.create_first_admin()
         if admin is None:

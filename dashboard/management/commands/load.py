@@ -17,7 +17,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.cluster.actions import load_tests
 from dashboard.cluster.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
+from dashboard.management.table_commands import get_broker_by_name, use_database
 
 
 class Command(WarrenCommand):
@@ -25,7 +25,7 @@ class Command(WarrenCommand):
 
     _printed = 0
 
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         broker, worker = get_broker_by_name(options["broker"]), Worker()
         options |= {

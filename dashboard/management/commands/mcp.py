@@ -12,7 +12,7 @@ from brokers.core import clock
 from dashboard.accounts import tokens
 from dashboard.accounts.rights import load_rights
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_user_by_name
+from dashboard.management.table_commands import get_user_by_name, use_database
 
 _TOKEN_LIFETIME = timedelta(days=1)
 
@@ -20,7 +20,7 @@ _TOKEN_LIFETIME = timedelta(days=1)
 class Command(WarrenCommand):
     """Serves MCP requests with the permissions of one user."""
 
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         """Serve until the assistant disconnects."""
         from dashboard.integrations.mcp.caller import CALLER, Caller  # noqa: PLC0415 - takes a second to import

@@ -12,13 +12,13 @@ from brokers.core.units.times import parse_date, parse_time
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import use_database
 
 
 class Command(WarrenCommand):
     """Marks audit log entries as not yet forwarded, so that the worker process sends them again."""
 
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, since: str | None, **_options: Any) -> None:
         if settings.WARREN_AUDIT_FORWARD is None:
             raise CommandError("Forwarding is disabled. Set WARREN_AUDIT_FORWARD first.")

@@ -10,11 +10,11 @@ from dashboard.accounts.actions.sign_in_security import reset_second_factor
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import User
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import use_database
 
 
 class Command(WarrenCommand):
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, username: str, **_options: Any) -> None:
         user = User.objects.filter(username=username).first()
         if user is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from django.core.management.base import CommandError
+from django.db import DEFAULT_DB_ALIAS, connections
 
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.registry import read_key_usage
@@ -12,24 +13,26 @@ from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.key_rotation import rotate_keys
 from dashboard.install.message_loss import UnconfirmedLossError
-from dashboard.install.preparation import apply_migrations
+from dashboard.install.schema import list_unapplied_migrations
+from dashboard.install.upgrade import StillRunningError, apply_migrations, guard_upgrade
 from dashboard.integrations.cli.output import escape_multiline_text
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
+from dashboard.management.table_commands import convert_db_errors_to_command_errors, require_matching_database
 
 
 class Command(WarrenCommand):
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
-        if options["discard_unreadable"] and read_key_usage().unreadable:
-            # `prepare` doesn't migrate a database whose key is lost.
-            with hold_installation_lock(self.stdout.write):
-                apply_migrations()
         try:
+            if options["discard_unreadable"] and list_unapplied_migrations() and read_key_usage().unreadable:
+                # `prepare` doesn't migrate a database whose key is lost.
+                with hold_installation_lock(self.stdout.write), guard_upgrade(self.stdout.write):
+                    apply_migrations(connections[DEFAULT_DB_ALIAS])
+            require_matching_database()
             done = rotate_keys(
                 discard_unreadable=options["discard_unreadable"], expected_messages=options["expected_messages"]
             )
-        except (WrongKeysError, UnconfirmedLossError) as error:
+        except (StillRunningError, WrongKeysError, UnconfirmedLossError) as error:
             raise CommandError(escape_multiline_text(str(error))) from error
         first, *old = list_own_fingerprints()
         if old and done.was_current:

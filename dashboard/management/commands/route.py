@@ -13,13 +13,13 @@ from brokers.topology.journey import trace_message
 from brokers.topology.reading import fetch_topology
 from dashboard.core.forms.json_check import parse_headers_json
 from dashboard.management.base import WarrenCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
+from dashboard.management.table_commands import get_broker_by_name, use_database
 from dashboard.topology.queries.route import Route, Step, build_route
 from dashboard.topology.queries.words import format_exchange_name
 
 
 class Command(WarrenCommand):
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         exchange = to_amqp_exchange_name(options["exchange"])
         try:

@@ -16,15 +16,15 @@ from dashboard.accounts.models import ApiToken, Role, User
 from dashboard.install.backup.access_merge import find_rolled_back_tokens
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
-    convert_db_errors_to_command_errors,
     describe_current_installation,
     get_broker_by_name,
     get_user_by_name,
+    use_database,
 )
 
 
 class Command(WarrenCommand):
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         if options["verb"] == "create":
             broker = get_broker_by_name(options["broker"]) if options["broker"] else None

@@ -13,17 +13,17 @@ from dashboard.accounts.grant_labels import describe_grant, describe_role
 from dashboard.accounts.models import Permission, Role, User
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
-    convert_db_errors_to_command_errors,
     describe_current_installation,
     get_broker_by_name,
     get_user_by_name,
+    use_database,
 )
 
 
 class Command(WarrenCommand):
     """Manages users. The `add` and `password` subcommands print a temporary password on its own line."""
 
-    @convert_db_errors_to_command_errors()
+    @use_database()
     def handle(self, *_args: Any, **options: Any) -> None:
         verb = options["verb"]
         try:

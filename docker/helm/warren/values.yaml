@@ -104,8 +104,9 @@ processes:
       requests: {cpu: 10m, memory: 128Mi}
       limits: {memory: 256Mi}
 
-# When scaled out, this Job migrates the database and registers brokers before each install and upgrade.
+# When scaled out, these Jobs check the settings, register brokers and migrate the database.
 migration:
+  # Only for the hook, which runs first.
   annotations: {}
   # Add an annotation here to disable sidecar injection if your service mesh keeps Jobs from completing.
   podAnnotations: {}

@@ -23,7 +23,7 @@ from dashboard.core.config.keys.models import ProcessKeys, RequiredKey
 from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS, read_key_usage
 from dashboard.install import key_rotation as rotation
 from dashboard.install.checks.key_check import check_encryption_keys, check_key_matches_database
-from dashboard.install.preparation import list_unapplied_migrations
+from dashboard.install.schema import list_unapplied_migrations
 from tests.install.backup.commands import dump_database, make_key, run, store_secrets
 from tests.install.backup.conftest import on_both_engines
 from tests.releases.sample.encrypted import read_encrypted_values, write_stored_messages

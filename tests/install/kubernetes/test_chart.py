@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 import tomllib
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from tests.install.kubernetes.control_plane import PACKAGES, Tools, control_plan
 from tests.install.separate_processes import manage, run_python
 from tests.support.installs import conda
 from tests.support.installs.downloads import UnavailableError, skip_unavailable
+from tests.support.waiting import scale_timeout, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -89,6 +89,48 @@ def test_chart_meets_the_restricted_pod_security_standard(tools: Tools) -> None:
             "helm", "install", "unsafe", CHART, *IMAGE, "--set", "securityContext.allowPrivilegeEscalation=true"
         )
         assert "would violate PodSecurity" in unsafe.stderr
+
+
+def test_upgrade_stops_the_old_pods_and_migrates_without_waiting_for_the_new_ones(tools: Tools) -> None:
+    def get(*what: str) -> list[dict[str, Any]]:
+        return json.loads(tools.run("kubectl", "get", *what, "--output", "json").stdout)["items"]
+
+    def list_rollouts() -> set[tuple[str, int | str]]:
+        return {
+            (get_pod(one)["containers"][0]["image"], one["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"])
+            for one in get("deployments")
+        }
+
+    def list_jobs() -> dict[str, tuple[str, str]]:
+        containers = {one["metadata"]["name"]: get_pod(one)["containers"][0] for one in get("jobs")}
+        return {name: (one["image"], " ".join(one["args"])) for name, one in containers.items()}
+
+    scaled = [CHART, "--values", PRODUCTION, *IMAGE, "--set", "metrics.serviceMonitor.enabled=false"]
+    with control_plane(tools):
+        tools.run("helm", "install", "warren", *scaled, "--set", "image.tag=old", "--no-hooks")
+        tools.run("helm", "upgrade", "warren", *scaled, "--set", "image.tag=old", "--no-hooks")
+        assert list_rollouts() == {("warren:old", 0)}
+
+        upgrade = tools.start("helm", "upgrade", "warren", *scaled, "--set", "image.tag=new")
+        wait_until(lambda: "warren-migrate" in list_jobs(), 60, "the hook exists")
+        assert list_jobs()["warren-migrate"] == ("warren:new", "prepare --wait 120 --skip-if-running")
+        assert list_rollouts() == {("warren:old", 0)}
+        complete_job(tools, "warren-migrate")
+        _, errors = upgrade.communicate(timeout=scale_timeout(60))
+        assert upgrade.returncode == 0, errors
+
+        assert list_rollouts() == {("warren:new", "100%")}
+        [migration] = [job for name, job in list_jobs().items() if name != "warren-migrate"]
+        assert migration == ("warren:new", "prepare --wait 600")
+
+
+def complete_job(tools: Tools, name: str) -> None:
+    """Do what the missing Job controller would."""
+    now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
+    conditions = [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "Complete")]
+    status = {"startTime": now, "completionTime": now, "succeeded": 1, "conditions": conditions}
+    patch = json.dumps({"status": status})
+    tools.run("kubectl", "patch", "job", name, "--subresource", "status", "--type", "merge", "--patch", patch)
 
 
 @pytest.mark.django_db
@@ -197,16 +239,6 @@ def test_default_values_render_with_a_warning(tools: Tools) -> None:
     assert "# WARNING: image.repository is not set" in output
     assert 'image: "warren:' in output
     assert "WARNING" not in tools.run("helm", "template", CHART, *IMAGE).stdout
-
-
-def test_rendered_probes_pass_in_an_image_without_the_probe_module(tools: Tools, tmp_path: Path) -> None:
-    (tmp_path / "dashboard/install").mkdir(parents=True)
-    objects = render(tools, {"image": {"tag": "1.0.0"}}, "--values", PRODUCTION)
-    container = get_pod(objects["Deployment/warren-worker"])["containers"][0]
-    for probe in ("livenessProbe", "readinessProbe"):
-        _python, *arguments = container[probe]["exec"]["command"]
-        # -E and -S hide the installed Warren.
-        assert subprocess.run([sys.executable, "-ES", *arguments], cwd=tmp_path, check=False).returncode == 0
 
 
 def test_rendered_probes_fail_without_a_process(tools: Tools, tmp_path: Path) -> None:

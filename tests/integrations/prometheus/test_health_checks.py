@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from typing import Any
 
 import msgspec
@@ -20,17 +19,9 @@ from brokers.polling.responses.costs import PollCosts, RequestCost
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
-from dashboard.install.checks import service_checks
 from tests.support.builders import append_snapshot, make_broker, make_user
 
 pytestmark = pytest.mark.django_db
-
-
-@pytest.fixture(autouse=True)
-def _asked_anew() -> Iterator[None]:
-    service_checks._migrated = False
-    yield
-    service_checks._migrated = False
 
 
 def scrape(user: User | None, **headers: str) -> HttpResponse:
@@ -95,33 +86,13 @@ def test_readyz_fails_while_the_database_is_down(monkeypatch: pytest.MonkeyPatch
     assert "10.0.0.7" not in answer.content.decode()
 
 
-@pytest.mark.parametrize(
-    ("change", "conflict"),
-    [
-        ("ALTER TABLE alerts_alert DROP COLUMN peak", "column alerts_alert.peak is missing"),
-        ("DROP TABLE alerts_attempt", "table alerts_attempt is missing"),
-        ("ALTER TABLE alerts_alert ADD COLUMN later integer NOT NULL", "alerts_alert.later requires a value"),
-        ("ALTER TABLE alerts_alert ADD COLUMN later integer NOT NULL DEFAULT 0", ""),
-        ("ALTER TABLE alerts_alert ADD COLUMN later integer", ""),
-        ("CREATE TABLE alerts_later (id integer NOT NULL)", ""),
-    ],
-)
-def test_readyz_fails_only_if_a_newer_schema_is_unusable(change: str, conflict: str, caplog) -> None:
+def test_readyz_fails_after_a_newer_version_has_migrated(caplog) -> None:
     assert Client().get("/readyz").status_code == 200
-    with connection.cursor() as cursor:
-        cursor.execute(change)
     MigrationRecorder(connection).record_applied("alerts", "9999_later")
     answer = Client().get("/readyz")
-    assert answer.status_code == (503 if conflict else 200)
-    assert conflict in caplog.text
-    assert "alerts_" not in answer.content.decode()
-
-
-@pytest.mark.django_db(transaction=True)
-def test_repeated_schema_check_needs_one_query(django_assert_num_queries) -> None:
-    service_checks.check_migrations()
-    with django_assert_num_queries(1):
-        assert not service_checks.check_migrations().remedy
+    assert answer.status_code == 503
+    assert "A newer version" in parse_checks(answer)["version"]["sentence"]
+    assert "alerts.9999_later" in caplog.text
 
 
 def test_readyz_fails_while_a_migration_is_missing() -> None:

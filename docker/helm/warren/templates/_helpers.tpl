@@ -37,15 +37,6 @@ WARNING: image.repository is not set. Pods start only on nodes that already have
 {{- end -}}
 {{- end -}}
 
-{{/*
-A worker probe's command, from a list of its arguments. It passes in an image from before 1.1, which has no probe.
-The command checks that itself, because a custom tag or a digest doesn't show the version.
-*/}}
-{{- define "warren.probeCommand" -}}
-{{- $code := "import importlib.util, runpy; probe = 'dashboard.install.probe'; importlib.util.find_spec(probe) and runpy.run_module(probe, run_name='__main__')" -}}
-{{- concat (list "python" "-c" $code) . | toJson -}}
-{{- end -}}
-
 {{/* Not empty if each process has its own Deployment. */}}
 {{- define "warren.scaledOut" -}}
 {{- if and .Values.database.existingSecret (or .Values.redis.url .Values.redis.existingSecret) }}true{{ end -}}

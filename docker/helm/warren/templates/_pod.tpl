@@ -102,13 +102,13 @@ spec:
       # Passes while the process is waiting for the database or Redis, and while it is busy.
       livenessProbe:
         exec:
-          command: {{ include "warren.probeCommand" (list "live" .component) }}
+          command: [python, -m, dashboard.install.probe, live, {{ .component }}]
         periodSeconds: 30
         timeoutSeconds: 10
         failureThreshold: 6
       readinessProbe:
         exec:
-          command: {{ include "warren.probeCommand" (list "ready" .component) }}
+          command: [python, -m, dashboard.install.probe, ready, {{ .component }}]
         periodSeconds: 10
         timeoutSeconds: 8
       {{- end }}

@@ -1,4 +1,6 @@
 {{- if and (include "warren.scaledOut" .) (not .Values.maintenance) }}
+{{- $pod := dict "root" . "component" "migrate" "resources" .Values.migration.resources "annotations" .Values.migration.podAnnotations }}
+# Runs before any pod is replaced, so a wrong image, setting or key leaves Warren running.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,5 +15,19 @@ metadata:
 spec:
   backoffLimit: 1
   template:
-    {{- include "warren.pod" (dict "root" . "component" "migrate" "args" (list "prepare" "--wait" "120") "resources" .Values.migration.resources "annotations" .Values.migration.podAnnotations) | nindent 4 }}
+    {{- include "warren.pod" (set $pod "args" (list "prepare" "--wait" "120" "--skip-if-running")) | nindent 4 }}
+---
+{{- $template := include "warren.pod" (set $pod "args" (list "prepare" "--wait" "600")) }}
+# Migrates once the old pods have stopped. It can't be a hook, because the new pods aren't ready until it has finished.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- /* A Job runs once, and its template can't change. */}}
+  name: {{ include "warren.fullname" . }}-{{ print .Release.Revision $template | sha256sum | trunc 7 }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "warren.labels" . | nindent 4 }}
+spec:
+  template:
+    {{- $template | nindent 4 }}
 {{- end }}

@@ -13,11 +13,12 @@ metadata:
 spec:
   replicas: {{ if $.Values.maintenance }}0{{ else }}{{ $process.replicas }}{{ end }}
   strategy:
-    {{- if eq $name "jobs" }}
-    # Old pods stop at once, because they would ignore the new options of a job that a new web pod creates.
-    rollingUpdate: {maxUnavailable: "100%", maxSurge: 1}
-    {{- else }}
+    {{- $live := lookup "apps/v1" "Deployment" $.Release.Namespace (printf "%s-%s" (include "warren.fullname" $) $name) }}
+    {{- if and $live (eq (first $live.spec.template.spec.containers).image (include "warren.image" $)) }}
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+    {{- else }}
+    # The image may be another version, whose pods wait until all old ones have stopped and the database is migrated.
+    rollingUpdate: {maxUnavailable: "100%", maxSurge: 0}
     {{- end }}
   minReadySeconds: 15
   selector:
