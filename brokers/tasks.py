@@ -12,9 +12,8 @@ from brokers.detection.after_poll import detect_after_poll
 from brokers.detection.background import list_due_records, run_due_detector
 from brokers.detection.detector import Schedule
 from brokers.detection.registry import get_detectors
-from brokers.findings.expected.models import Expectation
 from brokers.findings.finding import Finding
-from brokers.findings.models import DetectorRecord, Occurrence
+from brokers.findings.models import Occurrence
 from brokers.jobs.periodic.parts import run_part
 from brokers.jobs.periodic.runner import run_task
 from brokers.notifications.schedule import TRACK
@@ -80,9 +79,6 @@ def _must_notify_now(finding: Finding) -> bool:
 
 def delete_resolved() -> int:
     """Delete the records of problems that were resolved long ago."""
-    # An older release leaves these behind when it deletes a broker.
-    DetectorRecord.objects.exclude(broker__in=Broker.objects.all()).delete()
-    Expectation.objects.exclude(broker__in=Broker.objects.all()).delete()
     return delete_in_batches(
         Occurrence.objects.filter(broker__in=Broker.objects.all(), ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS)
     )

@@ -60,8 +60,7 @@ def _register_task(task: PeriodicTask) -> None:
 
         run_task(task, *arguments)
 
-    for name in (task.name, *task.aliases):
-        app.task(name=name)(run)
+    app.task(name=task.name)(run)
 
 
 app.conf.update(

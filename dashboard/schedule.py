@@ -15,7 +15,6 @@ from brokers.polling import DEFINITIONS_TASK, POLL_TASK
 # The path from a poll to a notification needs no task lease. Each broker and each notification has its own lease, and
 # the other steps are safe to run concurrently.
 DISPATCH = PeriodicTask(
-    name="brokers.collect.tasks.dispatch",
     label="Poll scheduling",
     run="brokers.polling.tasks.dispatch",
     interval_s=0.5,
@@ -24,25 +23,22 @@ DISPATCH = PeriodicTask(
     lease=False,
 )
 POLL = PeriodicTask(
-    name=POLL_TASK,
     label="Polling",
-    run="brokers.tasks.poll",
+    run=POLL_TASK,
     interval_s=None,
     limit_s=30,
     lease=False,
     threads=None,
 )
 DEFINITIONS = PeriodicTask(
-    name=DEFINITIONS_TASK,
     label="Definitions refresh",
-    run="brokers.polling.tasks.definitions",
+    run=DEFINITIONS_TASK,
     interval_s=None,
     limit_s=120,
     lease=False,
     threads=None,
 )
 OUTAGE_ALERTS = PeriodicTask(
-    name="brokers.alerts.tasks.look_at_silent",
     label="Outage alert evaluation",
     run="brokers.alerts.tasks.evaluate_outage_rules",
     interval_s=10,
@@ -52,7 +48,6 @@ OUTAGE_ALERTS = PeriodicTask(
     lease=False,
 )
 NOTIFY = PeriodicTask(
-    name="dashboard.notifying.tasks.notify",
     label="Notification creation",
     run="brokers.notifications.tasks.create_and_deliver_notifications",
     interval_s=1,
@@ -64,7 +59,6 @@ NOTIFY = PeriodicTask(
 )
 # On the same queue as delivery, so that it can report a stopped polling worker.
 SELF_CHECK = PeriodicTask(
-    name="dashboard.problems.system.check",
     label="Self-check",
     run="dashboard.problems.system.self_check.check_system",
     interval_s=30,
@@ -73,7 +67,6 @@ SELF_CHECK = PeriodicTask(
     queue=QUEUE,
 )
 HEARTBEAT = PeriodicTask(
-    name="dashboard.notifying.heartbeat.beat",
     label="Heartbeat",
     run="dashboard.problems.system.heartbeat.beat",
     interval_s=60,
@@ -84,7 +77,6 @@ HEARTBEAT = PeriodicTask(
 
 # Each job has its own lease.
 START_JOBS = PeriodicTask(
-    name="brokers.jobs.tasks.look",
     label="Job scheduling",
     run="brokers.jobs.tasks.start_waiting_jobs",
     interval_s=0.5,
@@ -95,7 +87,6 @@ START_JOBS = PeriodicTask(
 )
 # The lease is on the broker's history, because `drop_future_history` needs it too.
 HISTORY = PeriodicTask(
-    name="brokers.series.tasks.keep_all",
     label="History maintenance",
     run="brokers.metrics.series.upkeep.maintain_history",
     interval_s=60,
@@ -103,7 +94,6 @@ HISTORY = PeriodicTask(
     brokers="brokers.jobs.periodic.status.list_broker_ids",
     lease=False,
     threads=3,
-    aliases=("brokers.series.tasks.keep",),
 )
 
 _cleanup = partial(PeriodicTask, interval_s=3600, limit_s=1800, queue=QUEUE)
@@ -122,7 +112,6 @@ TASKS = (
     HISTORY,
     # Of two concurrent updates, only one commits. Without a lease, a killed worker delays nothing.
     PeriodicTask(
-        name="brokers.messages.tasks.index_archives",
         label="Archive indexing",
         run="brokers.messages.scans.archive.index_changed_archives",
         interval_s=0.5,
@@ -132,14 +121,12 @@ TASKS = (
     ),
     # These lease each check, replay, listener, queue or destination separately.
     PeriodicTask(
-        name="dashboard.problems.tasks.check",
         label="Advice and permission checks",
         run="brokers.tasks.check",
         interval_s=15,
         lease=False,
     ),
     PeriodicTask(
-        name="dashboard.problems.tasks.check_urgent",
         label="Client checks",
         run="brokers.tasks.check_urgent",
         interval_s=15,
@@ -147,7 +134,6 @@ TASKS = (
         threads=4,
     ),
     PeriodicTask(
-        name="brokers.messages.tasks.watch_replays",
         label="Replay monitoring",
         run="brokers.messages.replay.watch.follow_up.run_due_checks",
         interval_s=0.5,
@@ -157,7 +143,6 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
-        name="brokers.usage.tasks.start_listeners",
         label="Event listener startup",
         run="brokers.access.usage.tasks.start_listeners",
         interval_s=2,
@@ -167,7 +152,6 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
-        name="brokers.messages.tasks.tidy",
         label="Cleanup after peeks",
         run="brokers.messages.reading.queue_lock.release_abandoned_locks",
         interval_s=60,
@@ -175,7 +159,6 @@ TASKS = (
         threads=2,
     ),
     PeriodicTask(
-        name="dashboard.audit_log.forwarding.forward_entries",
         label="Audit log forwarding",
         run="dashboard.audit_log.forwarding.forward_entries",
         interval_s=1,
@@ -184,7 +167,6 @@ TASKS = (
         lease=False,
     ),
     PeriodicTask(
-        name="brokers.auto_scans.tasks.start_due_scans",
         label="Automatic scan scheduling",
         run="brokers.messages.auto_scans.scheduler.start_next_scan",
         interval_s=1,
@@ -192,7 +174,6 @@ TASKS = (
         brokers="brokers.messages.auto_scans.due_check.list_due_broker_ids",
     ),
     PeriodicTask(
-        name="brokers.auto_scans.tasks.start_collecting",
         label="Dead-letter collecting",
         run="brokers.messages.auto_scans.collecting.schedule.start_collecting",
         interval_s=1,
@@ -200,7 +181,6 @@ TASKS = (
         brokers="brokers.messages.auto_scans.due_check.list_collecting_broker_ids",
     ),
     PeriodicTask(
-        name="brokers.messages.tasks.sync_policies",
         label="Delivery limit policy check",
         run="dashboard.messages.actions.policy_sync.sync_limit_policies",
         interval_s=15,
@@ -210,7 +190,6 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
-        name="brokers.auto_scans.tasks.check_collected_queues",
         label="Collected queue check",
         run="brokers.messages.auto_scans.collecting.monitor.check_collected_queues",
         interval_s=20,
@@ -221,7 +200,6 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
-        name="brokers.probe.tasks.probe_due",
         label="Scheduled flow probe",
         run="brokers.cluster.probe.services.run_scheduled_probe",
         interval_s=5,
@@ -232,14 +210,12 @@ TASKS = (
         queue=QUEUE,
     ),
     PeriodicTask(
-        name="dashboard.sso.tasks.recheck_members",
         label="Single sign-on recheck",
         run="dashboard.accounts.sso.tasks.recheck_members",
         interval_s=60,
         limit_s=180,
     ),
     PeriodicTask(
-        name="brokers.topology.tasks.copy_definitions",
         label="Definitions backup",
         run="brokers.topology.definition_backups.run_nightly_backup",
         interval_s=1800,
@@ -248,82 +224,68 @@ TASKS = (
         queue=QUEUE,
     ),
     _cleanup(
-        name="brokers.topology.delete_expired_uploads",
         label="Upload cleanup",
         run="brokers.topology.definition_uploads.delete_expired_uploads",
         interval_s=1800,
     ),
     _cleanup(
-        name="dashboard.problems.system.delete_old_records",
         label="System problem cleanup",
         run="dashboard.problems.system.self_check.delete_old_records",
     ),
     _cleanup(
-        name="brokers.periodic.delete_unused_state",
         label="Cache and task status cleanup",
         run="brokers.jobs.periodic.status.delete_unused_state",
         interval_s=60,
         queue=DEFAULT_QUEUE,
     ),
     _cleanup(
-        name="brokers.messages.archive.expire",
         label="Archive expiry",
         run="dashboard.messages.actions.storage.delete_expired_messages",
     ),
     _cleanup(
-        name="brokers.messages.archive.maintain",
         label="Archive maintenance",
         run="brokers.messages.archive.upkeep.maintain_archive",
         interval_s=60,
     ),
     _cleanup(
-        name="brokers.messages.tasks.settle_requeue_copies",
         label="Requeue check",
         run="brokers.messages.delivery_limit.requeue_verdicts.settle_requeue_copies",
         interval_s=60,
     ),
     _cleanup(
-        name="brokers.messages.tasks.tidy_scans",
         label="Scan cleanup",
         run="brokers.messages.tasks.tidy_scans",
         interval_s=600,
         queue=DEFAULT_QUEUE,
     ),
     _cleanup(
-        name="brokers.messages.tasks.delete_old_failures",
         label="Replay outcome cleanup",
         run="brokers.messages.replay.watch.repeat_failures.delete_old_failures",
     ),
-    _cleanup(name="brokers.access.tasks.tidy", label="Access history cleanup", run="brokers.access.tasks.tidy"),
-    _cleanup(name="brokers.alerts.tasks.tidy", label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
-    _cleanup(name="brokers.jobs.tasks.tidy", label="Job cleanup", run="brokers.jobs.tasks.tidy"),
+    _cleanup(label="Access history cleanup", run="brokers.access.tasks.tidy"),
+    _cleanup(label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
+    _cleanup(label="Job cleanup", run="brokers.jobs.tasks.tidy"),
     _cleanup(
-        name="brokers.probe.tasks.tidy",
         label="Probe cleanup",
         run="brokers.cluster.probe.services.delete_old_probe_results",
     ),
     _cleanup(
-        name="brokers.usage.tasks.delete_old_usage",
         label="Usage cleanup",
         run="brokers.access.usage.tasks.delete_old_usage",
     ),
     _cleanup(
-        name="dashboard.accounts.sessions.delete_expired",
         label="Session cleanup",
         run="dashboard.accounts.sessions.delete_expired",
     ),
     _cleanup(
-        name="dashboard.accounts.undo_log.delete_expired",
         label="Undo step cleanup",
         run="dashboard.accounts.undo_log.delete_expired",
     ),
     _cleanup(
-        name="dashboard.problems.tasks.delete_resolved",
         label="Problem cleanup",
         run="brokers.tasks.delete_resolved",
     ),
     _cleanup(
-        name="dashboard.timeline.tasks.delete_old_changes",
         label="Timeline cleanup",
         run="brokers.timeline.tasks.delete_old_changes",
     ),

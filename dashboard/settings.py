@@ -338,7 +338,6 @@ if not 1 <= WARREN_SESSION_MAX_HOURS <= 365 * 24:
 WARREN_SESSION_IDLE_MINUTES = env.get_int("WARREN_SESSION_IDLE_MINUTES", 0)
 if WARREN_SESSION_IDLE_MINUTES and WARREN_SESSION_IDLE_MINUTES < 5:
     raise ImproperlyConfigured("WARREN_SESSION_IDLE_MINUTES must be at least 5, or 0 for no idle timeout.")
-SESSION_ENGINE = "dashboard.accounts.session_store"
 SESSION_COOKIE_AGE = WARREN_SESSION_MAX_HOURS * 3600
 if WARREN_BASE_PATH:
     # Other applications on this host must not receive Warren's cookies, and may use Django's default names themselves.

@@ -15,8 +15,7 @@ from brokers.core import clock
 from brokers.core.clock import DAY_MS
 from brokers.core.severity import RANKS
 from brokers.core.versions import Version
-from brokers.findings.faults import RENAMED_LOSSES, ProblemIdentity
-from brokers.findings.models import DetectorRecord
+from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.selection import EVERYTHING, NameSelection
 
@@ -152,7 +151,7 @@ def finish_silences(ended: Iterable[Silence], now: int) -> None:
     """Record that the problems which outlasted these silences have notified, and renew the weekly ones."""
     for silence in ended:
         unchanged = Silence.objects.filter(pk=silence.pk, ends_ms=silence.ends_ms, renews_ms=silence.renews_ms)
-        if silence.renews_ms == silence.ends_ms and (hours := get_weekly_hours(silence)):
+        if silence.renews_ms is not None and (hours := get_weekly_hours(silence)):
             starts_ms, ends_ms = hours.find_period(now)
             unchanged.update(starts_ms=starts_ms, ends_ms=ends_ms, renews_ms=ends_ms, done=False)
         else:
@@ -233,18 +232,8 @@ def _is_problem_matched_by_silence(
         and _matches_pattern(silence.vhost, fault.vhost)
         and (selection := silence.selection).matches_name(name)
         and (not selection.work_queues_only or work_queues.is_work_queue(fault.broker_id, fault.vhost, name))
-        and (silence.fault in {"", fault.code} or _was_renamed(silence, fault))
+        and silence.fault in {"", fault.code}
     )
-
-
-def _was_renamed(silence: Silence, fault: ProblemIdentity) -> bool:
-    """Return whether a loss was silenced under its old code, before this broker's loss detection first ran."""
-    # The code of Warren 1.1's advice is a hash, so only its title identifies it.
-    was_loss = silence.fault == "failing" or "Dead letters are being lost" in silence.title
-    if fault.code not in RENAMED_LOSSES or not was_loss:
-        return False
-    record = DetectorRecord.objects.filter(broker_id=fault.broker_id, detector="discards")
-    return record.filter(first_checked_ms__gt=silence.created_ms).exists()
 
 
 def _matches_pattern(pattern: str, name: str) -> bool:

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from django.db.models import F
-
 from brokers.alerts.evaluation.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
 from brokers.core import clock
-from brokers.core.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.core.clock import DAY_MS
 
 # Alerts that never fired are kept only briefly.
@@ -25,12 +23,12 @@ def tidy() -> int:
     ended = Alert.objects.filter(state=AlertPhase.ENDED, ended_ms__lt=now - KEEPS_MS)
     never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
     # A weekly silence in an old backup has an old period until it is renewed.
-    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS).exclude(renews_ms=F("ends_ms"))
+    silences = Silence.objects.filter(ends_ms__lt=now - KEEPS_MS, renews_ms=None)
     return (
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ended)
         + delete_in_batches(never_fired)
-        + (delete_in_batches(silences) if has_upgrade_grace_ended() else 0)
+        + delete_in_batches(silences)
         + delete_in_batches(
             Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
         )

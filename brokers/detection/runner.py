@@ -11,7 +11,6 @@ from django.db import transaction
 from brokers.core.severity import RANKS
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.detection.expectations.review import EXPECTATIONS_PART, admit_findings
-from brokers.detection.legacy import build_first_records
 from brokers.detection.registry import get_detectors
 from brokers.findings.models import POLL_RECORD, TRACKING_RECORD, DetectorRecord, Occurrence
 from brokers.findings.storage import Findings, cache_findings, create_revision, encode_findings, load_findings
@@ -29,8 +28,9 @@ def load_records(broker_id: int, names: Collection[str]) -> dict[str, DetectorRe
     """Return the records of the named detectors, creating any that are missing."""
     rows = DetectorRecord.objects.filter(broker_id=broker_id, detector__in=names).defer("findings")
     if len(rows) < len(names):
-        wanted = build_first_records(broker_id, sorted({POLL_RECORD, TRACKING_RECORD, *get_detectors(), *names}))
-        DetectorRecord.objects.bulk_create(wanted, ignore_conflicts=True)
+        wanted = sorted({POLL_RECORD, TRACKING_RECORD, *get_detectors(), *names})
+        records = [DetectorRecord(broker_id=broker_id, detector=name) for name in wanted]
+        DetectorRecord.objects.bulk_create(records, ignore_conflicts=True)
         rows = rows.all()
     return {record.detector: record for record in rows}
 

@@ -31,8 +31,6 @@ LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"
 REJECTS_LOST = "rejects_lost"
 DELIVERY_LIMIT_LOSS = "delivery_limit_loss"
-# Warren 1.1 reported these as a critical "Failing", or as critical advice on the dead-letter route.
-RENAMED_LOSSES = frozenset({REJECTS_LOST, DELIVERY_LIMIT_LOSS})
 PURGED = "purged"
 DELETED_WITH_MESSAGES = "deleted_with_messages"
 DATA_LOST = "data_lost"

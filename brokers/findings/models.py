@@ -75,7 +75,6 @@ class Occurrence(models.Model):
     # The `level` and `messages` of the acknowledged loss. Null if unknown, and 0 messages if there was no loss.
     acknowledged_level = models.FloatField(null=True)
     acknowledged_messages = models.BigIntegerField(null=True)
-    # Empty if Warren 1.0 or 1.1 stored the acknowledgment.
     acknowledged_scope = models.CharField(max_length=10, blank=True, default="", db_default="")
     comment = models.TextField(blank=True, default="")
     # When an acknowledged problem was last known to be open.
@@ -109,8 +108,7 @@ TRACKING_RECORD = "tracking"
 class DetectorRecord(models.Model):
     """A detector's latest findings on a broker, what it remembers, and when it runs next."""
 
-    # A constraint would keep older releases from deleting a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="detector_records")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="detector_records")
     detector = models.CharField(max_length=50)
     # Changes whenever `findings` does.
     revision = models.BigIntegerField(default=0)
@@ -136,29 +134,6 @@ class DetectorRecord(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "detector"], name="one_record_per_detector"),
-        ]
-
-
-class Check(models.Model):
-    """What Warren 1.0 and 1.1 stored instead of `DetectorRecord`. 1.1 may still be running on this database."""
-
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="problem_checks")
-    source = models.CharField(max_length=12)
-    due_ms = models.BigIntegerField(default=0)
-    # The start of the last run, and of the last run that succeeded.
-    began_ms = models.BigIntegerField(default=0)
-    checked_ms = models.BigIntegerField(null=True)
-    # Null while the check is running.
-    took_ms = models.BigIntegerField(null=True, default=0)
-    error = models.TextField(blank=True, default="")
-    # The number of results over the storage limit.
-    omitted = models.PositiveIntegerField(default=0)
-    # What the check remembers for its next run, which may be in another process.
-    state = models.BinaryField(null=True)
-
-    class Meta:
-        constraints: ClassVar[list[models.BaseConstraint]] = [
-            models.UniqueConstraint(fields=["broker", "source"], name="one_check_per_source"),
         ]
 
 

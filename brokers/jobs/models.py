@@ -68,8 +68,6 @@ class Job(models.Model):
     interruptions = models.PositiveSmallIntegerField(default=0)
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
-    # A trigger skips a claim that doesn't increase this count, as those of 1.1 and earlier don't. Null in their jobs.
-    claim_count = models.IntegerField(null=True)
     # When to check the results of a job that has stopped. Null if there is nothing more to learn.
     follow_up_ms = models.BigIntegerField(null=True, db_index=True)
 

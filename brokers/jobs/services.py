@@ -71,7 +71,6 @@ def create_job(
                     broker=broker,
                     params=dict(params or {}),
                     by_whom=by_whom[:150],
-                    claim_count=0,
                     created_ms=clock.now_ms(),
                 )
         except IntegrityError as error:

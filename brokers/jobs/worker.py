@@ -153,7 +153,6 @@ def _acquire_job_lease(job_id: int) -> Lease | None:
         LEASE_MS,
         where=Q(state__in=ACTIVE),
         state=JobState.RUNNING,
-        claim_count=F("claim_count") + 1,
         interruptions=F("interruptions") + died,
         started_ms=Coalesce(F("started_ms"), Value(clock.now_ms())),
     )

@@ -319,7 +319,7 @@ def _record_attempt(
         repeats = repeat_ms and (notification.kind == Notification.Kind.FIRING or is_channel_problem)
         lease.release(outcome=Outcome.SENT, tries=tries, next_try_ms=now + repeat_ms if repeats else None)
         _retry_notifications_after_outage(notification.channel_id, now)
-        channel.update(last_ms=now, last_error="", failing_since_ms=None, failure_told_ms=None)
+        channel.update(last_ms=now, last_error="", failing_since_ms=None)
         # Otherwise, two channels that reject the same alert would report each other's failures forever.
         if not (is_repeated or is_system or notification.kind == Notification.Kind.CHANNEL):
             requeue_undelivered_alerts(notification.channel_id)

@@ -6,7 +6,6 @@ from brokers.jobs import QUEUE
 from brokers.jobs.periodic.task import PeriodicTask
 
 TRACK = PeriodicTask(
-    name="dashboard.problems.tasks.track",
     label="Problem tracking",
     run="brokers.tasks.track",
     interval_s=15,
@@ -14,7 +13,6 @@ TRACK = PeriodicTask(
     cpu_share=0.01,
 )
 DELIVER = PeriodicTask(
-    name="brokers.alerts.delivery.deliver",
     label="Notification delivery",
     run="brokers.notifications.delivery.deliver",
     interval_s=1,

@@ -1,5 +1,5 @@
 """Polls brokers."""
 
 # The Celery tasks that `dispatch` sends.
-POLL_TASK = "brokers.collect.tasks.poll"
-DEFINITIONS_TASK = "brokers.collect.tasks.definitions"
+POLL_TASK = "brokers.tasks.poll"
+DEFINITIONS_TASK = "brokers.polling.tasks.definitions"

@@ -8,14 +8,10 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 from django.db import transaction
-from django.db.models import Q
 
-from brokers.alerts.models import OPEN, Alert, Recipient
-from brokers.core.clock import MINUTE_MS
-from brokers.core.severity import RANKS, Severity
-from brokers.findings.codes import Code
-from brokers.findings.faults import RENAMED_LOSSES
-from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope, DetectorRecord, Occurrence, Source
+from brokers.alerts.models import OPEN, Alert
+from brokers.core.severity import RANKS
+from brokers.findings.models import INCIDENT_SCOPES, AcknowledgmentScope, Occurrence
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import RELATED_MS, is_aftermath, is_loss
 from brokers.registry.slots import BATCH
@@ -83,41 +79,10 @@ def stop_covering_other_symptoms(problems: Sequence[Problem]) -> None:
 
 def update_acknowledgments(problems: Sequence[Problem], now_ms: int) -> None:
     """Update one broker's recorded problems, in the database and in place. Call this before notifying."""
-    _carry_over_from_older_release(problems, now_ms)
     acknowledged = [one for one in problems if one.status is ProblemStatus.ACKNOWLEDGED]
     if acknowledged:
         _reopen_on_further_loss([one for one in acknowledged if is_loss(one)])
         _cover_new_symptoms(problems, now_ms)
-
-
-def _carry_over_from_older_release(problems: Sequence[Problem], now_ms: int) -> None:
-    """Keep a loss notified and acknowledged if it was already going on at the upgrade, under another code."""
-    new = [one for one in problems if one.stored is None and one.fault.code in RENAMED_LOSSES]
-    if not new or new[0].finding is None:
-        return
-    broker = new[0].broker
-    record = DetectorRecord.objects.filter(broker=broker, detector=new[0].finding.detector)
-    upgraded_ms = record.values_list("first_checked_ms", flat=True).first() or 0
-    rows = Occurrence.objects.filter(
-        Q(code=Code.FAILING) | Q(source=Source.ADVICE),
-        Q(ended_ms=None) | Q(ended_ms__gte=upgraded_ms),
-        broker=broker,
-        kind="queue",
-        acknowledged_severity=Severity.CRITICAL,
-        acknowledged_scope="",
-    )
-    # A detector needs a few polls to measure a loss.
-    ongoing = [one for one in new if (one.since_ms or now_ms) <= upgraded_ms + MINUTE_MS]
-    by_queue = {(row.vhost, row.name): row for row in rows} if ongoing else {}
-    notified = Recipient.objects.filter(alert=None, closed_ms=None, severity=Severity.CRITICAL, sent_ms__lt=upgraded_ms)
-    for problem in ongoing:
-        old_key = problem.fault._replace(code=Code.FAILING.value).key
-        notified.filter(problem_key=old_key).update(problem_key=problem.fault.key, is_loss=True, ended_ms=None)
-        row = by_queue.get((problem.fault.vhost, problem.fault.name))
-        if row and row.acknowledged_ms is not None:
-            given = Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment, AcknowledgmentScope.PROBLEM)
-            store_acknowledgment([problem], given, problem.severity.value, now_ms)
-            _set_in_place(problem, given)
 
 
 def _reopen_on_further_loss(problems: Sequence[Problem]) -> None:

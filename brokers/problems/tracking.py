@@ -12,8 +12,7 @@ from brokers.core.severity import RANKS, Severity
 from brokers.core.text.wording import format_quantity
 from brokers.detection.runner import load_records
 from brokers.findings.codes import Code
-from brokers.findings.current import get_current_findings, invalidate_current_findings
-from brokers.findings.events import close_acknowledged_events
+from brokers.findings.current import get_current_findings
 from brokers.findings.expected.matching import describe_ending
 from brokers.findings.faults import BACKLOG, ProblemIdentity
 from brokers.findings.models import TRACKING_RECORD, DetectorRecord, Occurrence, Source
@@ -111,9 +110,6 @@ class _Tracker:
             self._change(row, missing_ms=None, ending="", is_marked=False)
         if row.acknowledged_ms is not None:
             self._change(row, confirmed_ms=self._now_ms)
-            # An older release can acknowledge an event, but doesn't close it.
-            if row.is_event and close_acknowledged_events(self._broker_id):
-                invalidate_current_findings(self._broker_id)
         verdict = problem.finding.verdict if problem.finding else None
         if verdict and not verdict.is_question and not row.is_marked:
             # An alert keeps the problem open, but the detected fault's notification ends.

@@ -5,7 +5,6 @@ A selection knows nothing about brokers, vhosts or permissions. Callers narrow i
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -55,25 +54,13 @@ class NameSelection:
         }
 
     @classmethod
-    def from_stored(cls, pattern: str, stored: Mapping[str, Any] | None) -> NameSelection:
-        """Read the result of `to_stored`. If an older release has changed the pattern since, the pattern wins."""
-        if not stored or stored.get("label") != pattern:
-            return cls.from_fields(pattern)
-        return cls(tuple(stored["include"]), tuple(stored["exclude"]), stored["work_queues_only"])
+    def from_stored(cls, stored: Mapping[str, Any]) -> NameSelection:
+        return cls.from_fields(**stored)
 
-    def to_stored(self, max_length: int, *, hide_from_1_1: bool = False) -> tuple[str, dict[str, Any] | None]:
-        """Return the values for a pattern column and for the JSON column beside it.
-
-        Warren 1.1 reads only the pattern. Unless one pattern says it all, it gets a label that matches no real name, so
-        that 1.1 never selects more than was meant. Different selections have different labels. With `hide_from_1_1`,
-        one pattern gets a label too.
-        """
-        if self.is_one_pattern and not hide_from_1_1:
-            return "".join(self.include), None
-        stored = {"include": [*self.include], "exclude": [*self.exclude], "work_queues_only": self.work_queues_only}
-        digest = hashlib.sha256(msgspec.json.encode(stored)).hexdigest()[:8]
-        label = f"{self.describe()[: max_length - 11]} ({digest})"
-        return label, stored | {"label": label}
+    def to_stored(self) -> dict[str, Any]:
+        """Return the value for a JSON column. Equal selections have equal values."""
+        fields = {"include": [*self.include], "exclude": [*self.exclude], "work_queues_only": self.work_queues_only}
+        return {name: value for name, value in fields.items() if value}
 
     @property
     def is_one_pattern(self) -> bool:

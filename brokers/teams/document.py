@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
@@ -123,14 +124,15 @@ class PatternDocument(BaseModel):
         return NameSelection.from_fields(self.name, self.include, self.exclude, self.work_queues_only)
 
     @property
-    def stored_name(self) -> str:
-        """The name pattern, or a label that identifies the selection."""
-        return self.selection.to_stored(NAME_LENGTH)[0]
+    def name_key(self) -> str:
+        """The name pattern, or a text that identifies the selection."""
+        selection = self.selection
+        return "".join(selection.include) if selection.is_one_pattern else json.dumps(selection.to_stored())
 
     @property
     def key(self) -> tuple[str, str, str]:
-        """The (broker, vhost, name) patterns, with empty fields normalized to `*`."""
-        return self.broker or "*", self.vhost or "*", self.stored_name or "*"
+        """The broker and vhost patterns and `name_key`, with empty fields normalized to `*`."""
+        return self.broker or "*", self.vhost or "*", self.name_key or "*"
 
 
 class TeamDocument(BaseModel):
@@ -160,21 +162,12 @@ class TeamDocument(BaseModel):
 
 
 def list_team_patterns(team: Team) -> list[PatternDocument]:
-    def read_pattern(fields: dict[str, Any]) -> PatternDocument:
-        name = fields.get("name", "")
-        selection = NameSelection.from_stored(name, team.stored_selections.get(name))
-        return PatternDocument.model_construct(**fields | selection.to_fields("name"))
-
-    return list(map(read_pattern, team.queues))
+    return [PatternDocument.model_construct(**fields) for fields in team.queues]
 
 
 def set_team_patterns(team: Team, patterns: Iterable[PatternDocument]) -> None:
-    team.queues, team.stored_selections = [], {}
-    for pattern in patterns:
-        name, stored = pattern.selection.to_stored(NAME_LENGTH)
-        fields = pattern.model_copy(update=NameSelection.from_fields(name).to_fields("name"))
-        team.queues.append(fields.model_dump(exclude_defaults=True))
-        team.stored_selections |= {name: stored} if stored else {}
+    normalized = (pattern.model_copy(update=pattern.selection.to_fields("name")) for pattern in patterns)
+    team.queues = [pattern.model_dump(exclude_defaults=True) for pattern in normalized]
 
 
 def team_to_document(team: Team) -> TeamDocument:

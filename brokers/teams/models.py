@@ -41,10 +41,8 @@ class Team(Versioned):
 
     name = models.CharField(max_length=100, unique=True)
     runbook = models.CharField(max_length=URL_LENGTH, blank=True, default="")
-    # Objects with the patterns `broker`, `vhost` and `name`. A missing or empty pattern matches everything.
+    # `PatternDocument` objects, without their defaults.
     queues = models.JSONField(default=list, blank=True)
-    # The rest of each `NameSelection` in `queues`, by the label in its `name`. 1.1 fails on other keys in `queues`.
-    stored_selections = models.JSONField(default=dict, blank=True, db_default=models.Value({}, models.JSONField()))
     # The faults that the team expects, as `ExpectedDocument` objects.
     expected = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
     # Channel names, as in alert rules.

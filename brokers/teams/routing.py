@@ -63,18 +63,12 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
 class ProblemRouter:
     """Chooses the channels for the problems that Warren detects without a rule."""
 
-    def __init__(self, enabled: Sequence[Channel], teams: Collection[Team]) -> None:
+    def __init__(self, enabled: Sequence[Channel]) -> None:
         self._channels = [channel for channel in enabled if channel.problems]
         self.catch_all = [channel for channel in self._channels if channel.fallback]
-        if not self.catch_all:
-            reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
-            reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
-            stand_ins = [channel for channel in self._channels if not channel.explicit_routing]
-            is_only_channel = Channel.objects.filter(explicit_routing=False).count() == 1
-            self.catch_all = [one for one in stand_ins if one.name not in reserved or is_only_channel]
 
     def choose_channels(self, severity: str, owner: Team | None) -> NotificationRoute:
-        """Choose the owner's channels, or else the fallback channels, or else those without a special purpose."""
+        """Choose the owner's channels, or else the fallback channels."""
         has_channel = owner is not None and any(channel.name in owner.notify for channel in self._channels)
         names = [] if has_channel else [channel.name for channel in self.catch_all]
         return choose_notification_channels(
@@ -91,9 +85,3 @@ class ProblemRouter:
         """Choose the channels of a member's teams, or else those for problems without an owner."""
         names = [channel.name for channel in self.list_member_channels(username) or self.catch_all]
         return choose_notification_channels(Rule(severity=severity, notify=names), None, self._channels)
-
-
-def list_general_channels(enabled: Sequence[Channel]) -> list[Channel]:
-    """Return the fallback channels, or else those that get the problems without an owner."""
-    fallbacks = [channel for channel in enabled if channel.fallback]
-    return fallbacks or ProblemRouter(enabled, list(Team.objects.all())).catch_all

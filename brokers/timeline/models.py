@@ -59,8 +59,7 @@ class AffectedObject(models.Model):
 class TemporaryQueueSummary(models.Model):
     """How many temporary queues of one family were declared and deleted from `at_ms` to `end_ms`."""
 
-    # Without a constraint, so that earlier releases can still delete a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_constraint=False, db_index=False)
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_index=False)
     vhost = models.CharField(max_length=NAME_LENGTH)
     # Such as `celeryev.*`. Empty for the families that exceed the vhost's limit.
     family = models.TextField(blank=True)

@@ -24,7 +24,6 @@ from brokers.timeline.state import (
     State,
     deserialize_state,
     extract_vhost_states,
-    remove_temporary_queues_from_old_state,
     serialize_state,
 )
 from brokers.timeline.temporary_queues import summarize_temporary_queues
@@ -55,7 +54,6 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
         return
     baseline = Baseline.objects.filter(broker=broker, management_url=broker.management_url).first()
     before = deserialize_state(bytes(baseline.state)) if baseline else {}
-    remove_temporary_queues_from_old_state(before, definitions)
     after = extract_vhost_states(definitions, before)
     if definitions.is_queue_list_paginated:
         _restore_queues_missed_by_pagination(broker, before, after)

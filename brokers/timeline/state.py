@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -13,7 +12,6 @@ from brokers.polling.definitions.fetch import BrokerDefinitions
 from brokers.polling.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.management.structs import Exchange, Policy, Queue
 from brokers.rabbitmq.own_queues import OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX
-from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.registry.slots import ObjectName, is_storable_name
 
 Settings = dict[str, Any]
@@ -89,27 +87,6 @@ def extract_vhost_states(definitions: BrokerDefinitions, previous: State) -> Sta
     return state
 
 
-def remove_temporary_queues_from_old_state(state: State, definitions: BrokerDefinitions) -> None:
-    """Remove the temporary queues that Warren 1.1 and earlier stored among the lasting ones."""
-    queues = []
-    for vhost, old in state.items():
-        if old.temporary is not None:
-            continue
-        for name, settings in old.objects.get("queue", {}).items():
-            policy = find_matching_policy(definitions.policies or (), vhost, name, str(settings["type"]))
-            queue = Queue(
-                vhost=vhost,
-                name=name,
-                type=str(settings["type"]),
-                durable=settings["durable"],
-                arguments=settings,
-                policy=policy.name if policy else None,
-            )
-            queues.append(queue)
-    for vhost, name in find_temporary_queues(replace(definitions, queues=queues)):
-        del state[vhost].objects["queue"][name]
-
-
 def extract_policy_settings(record: Mapping[str, Any]) -> Settings:
     """Extract a policy's settings from RabbitMQ's JSON, using default values for missing fields."""
     definition, priority = record.get("definition"), record.get("priority")
@@ -125,22 +102,15 @@ def extract_policy_settings(record: Mapping[str, Any]) -> Settings:
 
 def serialize_state(state: State) -> bytes:
     """Return a state as compressed JSON. Equal states produce equal bytes."""
-    stored = {
-        name: msgspec.structs.replace(vhost, objects=_include_expiring_queues(vhost)) for name, vhost in state.items()
-    }
-    return zstandard.compress(_encoder.encode(stored), 1)
+    return zstandard.compress(_encoder.encode(state), 1)
 
 
 def deserialize_state(packed: bytes) -> State:
-    state = msgspec.json.decode(zstandard.decompress(packed), type=State)
-    for vhost in state.values():
-        for name in vhost.temporary or ():
-            vhost.objects.get("queue", {}).pop(name, None)
-    return state
+    return msgspec.json.decode(zstandard.decompress(packed), type=State)
 
 
 def _include_expiring_queues(vhost: VhostState) -> dict[str, dict[str, Settings]]:
-    """Return the objects that Warren 1.1 tracks. During an upgrade, its workers would report missing ones as new."""
+    """Return the objects whose bindings are tracked."""
     expiring = {
         name: settings
         for name, settings in (vhost.temporary or {}).items()

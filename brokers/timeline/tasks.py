@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from brokers.core import clock
-from brokers.core.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
+from brokers.core.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.metrics.series.levels import Level
 from brokers.metrics.series.retention import get_broker_retention
 from brokers.polling.models import BrokerEvent, PollState
@@ -28,8 +28,7 @@ def delete_old_changes() -> None:
         cutoff_ms = max([clock.now_ms() - KEEPS_MS, *excess])
         delete_in_batches(affected.filter(at_ms__lt=cutoff_ms))
         delete_in_batches(ObservedChange.objects.filter(broker_id=broker_id, at_ms__lt=cutoff_ms))
-        if has_upgrade_grace_ended():
-            _delete_old_broker_events(broker_id)
+        _delete_old_broker_events(broker_id)
 
 
 def _delete_old_broker_events(broker_id: int) -> None:

@@ -1,8 +1,8 @@
 """Expires, lists and revokes browser sessions, and finds the user of an open WebSocket.
 
 Details such as the IP address and the last activity are stored in Django's session data, not in a separate table. This
-keeps them out of backups, and sessions from earlier releases need no migration. The cost is that listing sessions must
-decode all of them, which is fast enough for a few thousand.
+keeps them out of backups. The cost is that listing sessions must decode all of them, which is fast enough
+for a few thousand.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any, TypedDict
 from django.conf import settings
 from django.contrib.auth import BACKEND_SESSION_KEY, HASH_SESSION_KEY, SESSION_KEY
 from django.contrib.sessions.backends.base import SessionBase
+from django.contrib.sessions.backends.db import SessionStore
 from django.contrib.sessions.models import Session
 from django.http import HttpRequest
 from django.utils.crypto import constant_time_compare
@@ -25,14 +26,11 @@ from dashboard.accounts.models import User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import increment_epoch
 from dashboard.accounts.second_factor.policy import must_set_up_second_factor
-from dashboard.accounts.session_store import SessionStore
 from dashboard.accounts.user_agent import describe_user_agent
 
 DETAILS_KEY = "warren_details"
 # Activity is written at most this often, so that a page view is usually read-only.
 _WRITE_EVERY_S = 30
-# Earlier releases stored only the expiry, which was this long after the sign-in.
-_LEGACY_AGE_S = 14 * 24 * 3600
 
 
 class SessionDetails(TypedDict):
@@ -74,14 +72,14 @@ def start_session(request: HttpRequest, **_: Any) -> None:
 
 def reset_session_idle_timeout(request: HttpRequest) -> None:
     """Restart the session's idle timeout."""
-    details = _get_session_details(request.session)
+    details = request.session[DETAILS_KEY]
     if abs(clock.now_s() - details["active"]) >= _WRITE_EVERY_S:
         request.session[DETAILS_KEY] = _build_session_details(request, started=details["started"])
 
 
 def has_expired(session: SessionBase) -> bool:
     """Return whether a signed-in session has been idle for too long or has passed its maximum lifetime."""
-    return _compute_expiry(_get_session_details(session)) <= clock.now_s()
+    return _compute_expiry(session[DETAILS_KEY]) <= clock.now_s()
 
 
 def list_active_sessions(user: User | None = None) -> list[ActiveSession]:
@@ -91,7 +89,7 @@ def list_active_sessions(user: User | None = None) -> list[ActiveSession]:
     sessions = []
     for row, data in stored:
         owner = users.get(int(data[SESSION_KEY]))
-        details = data.get(DETAILS_KEY) or _build_details_for_legacy_session(row.expire_date)
+        details = data[DETAILS_KEY]
         expiry = min(_compute_expiry(details), row.expire_date.timestamp())
         if owner is not None and _is_session_valid_for_user(data, owner) and expiry > clock.now_s():
             started, active, expires = (
@@ -159,20 +157,6 @@ def _is_session_valid_for_user(data: Mapping[str, Any] | SessionBase, user: User
         return False
     valid = [user.get_session_auth_hash(), *user.get_session_auth_fallback_hash()]
     return any(constant_time_compare(data.get(HASH_SESSION_KEY, ""), auth_hash) for auth_hash in valid)
-
-
-def _get_session_details(session: SessionBase) -> SessionDetails:
-    details: SessionDetails | None = session.get(DETAILS_KEY)
-    if details is None:
-        expiry = Session.objects.filter(pk=session.session_key).values_list("expire_date", flat=True).first()
-        # If anything saves the session, its expiry moves. The start must be saved with it.
-        details = session[DETAILS_KEY] = _build_details_for_legacy_session(expiry or clock.now())
-    return details
-
-
-def _build_details_for_legacy_session(expiry: datetime) -> SessionDetails:
-    started = min(expiry.timestamp() - _LEGACY_AGE_S, clock.now_s())
-    return {"started": started, "active": started, "address": "", "browser": ""}
 
 
 def _build_session_details(request: HttpRequest, *, started: float) -> SessionDetails:

@@ -57,7 +57,7 @@ class LocalBroker:
     epmd_port: int
     username: str
     password: str
-    stream_port: int = 0  # 0 for a container, and in files written by earlier releases.
+    stream_port: int = 0  # 0 for a container
     host: str = "127.0.0.1"
 
     @property

@@ -77,7 +77,7 @@ def seed_demo(broker: Broker) -> None:
     usual = [template.document for template in TEMPLATES if template.document.usual]
     rule_import.import_rules([RuleDocument.model_validate(_LAG_RULE), *usual], _BY)
     _add_decoding_and_masking_rules()
-    AutoScanRule.objects.get_or_create(broker=broker, vhost="*", queue="*")
+    AutoScanRule.objects.get_or_create(broker=broker, vhost="*", stored_selection={})
     UsageState.objects.update_or_create(broker=broker, defaults={"queue": EVENT_QUEUE})
     enable_listener(broker)
     seed_history(broker, clock.now_ms())

@@ -52,7 +52,6 @@ COMMANDS: Final = {
         "restore": "restore a backup",
         "move-to": "copy all data to a PostgreSQL database",
         "compact_database": "remove the remains of erased messages",
-        "decrypt_archive": "prepare the archive for a rollback to Warren 1.1",
         "drop_future_history": "delete history stored while the clock was ahead",
         "resend_audit": "forward audit log entries again",
         "make_key": "print a new encryption key for stored credentials",

@@ -33,13 +33,8 @@ def create_if_empty(connection: BaseDatabaseWrapper) -> bool:
 
 
 def create_schema(connection: BaseDatabaseWrapper) -> None:
-    """Create everything that the migrations would, apart from rows, and record them as applied.
-
-    If a migration creates something that no model describes, such as a trigger, add it here.
-    """
+    """Create the tables that the migrations would, without rows, and record the migrations as applied."""
     executor = MigrationExecutor(connection)
     plan = executor.migration_plan(executor.loader.graph.leaf_nodes(), clean_start=True)
     state = executor.loader.project_state().apps
     create_tables(state.get_models(), connection, [(migration.app_label, migration.name) for migration, _ in plan])
-    with connection.schema_editor() as editor:
-        import_module("brokers.jobs.migrations.0006_claim_count").create_trigger(state, editor)

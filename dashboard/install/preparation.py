@@ -31,7 +31,6 @@ from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
 from dashboard.install.empty_database import create_if_empty
 from dashboard.install.install_lock import hold_installation_lock
-from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.install.schema import list_unapplied_migrations
 from dashboard.install.upgrade import Say, apply_migrations, guard_upgrade, require_keys_for_upgrade
 
@@ -67,7 +66,6 @@ def prepare_installation(
         database = _create_or_migrate_database(say, wait_s)
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
-        create_rollback_guard()
         collect_static_files_if_changed()
         configured = config.register_brokers_from_config(
             settings.WARREN_BROKER_CONFIG, partial(_audit_broker_registration, config.SETTING)

@@ -211,7 +211,6 @@ def _add_user_arguments(parser: ArgumentParser) -> None:
 
 LOCAL_PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "backup": _add_backup_arguments,
-    "decrypt_archive": _add_confirmation_option,
     "demo": _add_demo_arguments,
     "drop_future_history": _add_drop_future_history_arguments,
     "load": _add_load_arguments,

@@ -15,9 +15,6 @@ DESCRIPTIONS: Final = {
         "Rewrite the database's files without the remains of erased messages. This blocks writes, so stop Warren first."
     ),
     "dashboards": "Export dashboards to a YAML file, or apply a dashboards file.",
-    "decrypt_archive": (
-        "Store archived messages unencrypted, so that Warren 1.1 can read them after a rollback. Stop Warren first."
-    ),
     "definitions": (
         "Export, compare or import a broker's definitions. Exit status: 0 if the broker matches the file, 1 if it "
         "differs, 2 for an error."

@@ -17,10 +17,7 @@ class SkippedItem(models.Model):
 class BrokerTest(models.Model):
     """The latest connection test of a broker's saved settings."""
 
-    # A constraint would keep earlier releases from removing a broker.
-    broker = models.OneToOneField(
-        Broker, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+"
-    )
+    broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="+")
     # The broker's `revision` when it was tested.
     revision = models.PositiveIntegerField()
     tested_ms = models.BigIntegerField()

@@ -15,6 +15,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.registry import slots
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from brokers.registry.slots import ObjectName
 
 START = int(time.time() * 1000) // 60_000 * 60_000 - 3_600_000
@@ -45,6 +46,7 @@ def poll(broker: Broker, place: int, **columns: Sequence[float]) -> None:
 
 def make_rule(**fields: Any) -> Rule:
     """Store a rule on `ready` of queues."""
+    fields.setdefault("selection", NameSelection.from_fields(fields.pop("object", "")))
     wanted = {"name": "Many wait", "measure": "ready", "kind": "queue", "changed_ms": time.time_ns() // 1000, **fields}
     return Rule.objects.create(**wanted)
 

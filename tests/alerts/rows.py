@@ -9,6 +9,7 @@ from typing import Any
 from brokers.alerts.models import Alert, AlertPhase, Channel, Notification, Recipient, Rule
 from brokers.notifications.channels import services
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 
 # A fixed time in the past, for tests that control the clock.
 NOW = 1_766_000_000_000
@@ -16,6 +17,7 @@ NOW = 1_766_000_000_000
 
 def make_rule(name: str | None = None, **fields: Any) -> Rule:
     """Create a rule. The default condition is consumer lag above 120 s."""
+    fields.setdefault("selection", NameSelection.from_fields(fields.pop("object", "")))
     usual = {"measure": "time_lag", "kind": "queue", "severity": "warning", "changed_ms": NOW}
     if not {"below", "states"} & set(fields):
         usual["above"] = 120

@@ -111,12 +111,12 @@ def test_outage_postpones_or_expires_only_the_channels_own_waiting_notifications
 
 def test_recovery_retries_only_the_channels_own_unsent_notifications(outbox):
     other = make_webhook("other")
-    Channel.objects.update(failing_since_ms=NOW - delivery.LONG_FAILURE_MS, failure_told_ms=NOW)
+    Channel.objects.update(failing_since_ms=NOW - delivery.LONG_FAILURE_MS)
     outbox.add()
     later = [outbox.add(next_try_ms=NOW + 1, **fields) for fields in ({}, {"outcome": "sent"}, {"channel": other})]
     outbox.deliver()
     assert [get_schedule(one) for one in later] == [("sent", 1, None), ("sent", 0, NOW + 1), ("due", 0, NOW + 1)]
-    assert Channel.objects.get(failure_told_ms=None, last_ms=NOW) == outbox.channel
+    assert Channel.objects.get(failing_since_ms=None, last_ms=NOW) == outbox.channel
 
 
 def test_resent_notification_lists_only_its_own_firing_alerts(outbox):

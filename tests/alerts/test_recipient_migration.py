@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from importlib import import_module
-from types import SimpleNamespace
-
 import pytest
-from django.apps import apps as current_apps
 from django.core.management import call_command
 from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
-from brokers.alerts.models import Alert, Channel, Notification, Recipient
+from brokers.alerts.models import Alert, Channel, Notification
 from brokers.notifications.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, list_notifications
 from tests.install.backup.conftest import use_database
@@ -62,12 +58,6 @@ def store_notified_alerts(apps) -> None:
         )
 
 
-def adopt_notifications() -> None:
-    name = "0020_adopt_ungrouped_notifications"
-    apps = MigrationExecutor(connection).loader.project_state(("alerts", name)).apps
-    import_module(f"brokers.alerts.migrations.{name}").adopt_notifications(apps, SimpleNamespace(connection=connection))
-
-
 @pytest.mark.slow
 def test_open_alerts_continue_after_the_upgrade(tmp_path, django_db_blocker):
     with django_db_blocker.unblock(), use_database(f"{tmp_path}/old.sqlite3"):
@@ -87,31 +77,3 @@ def test_open_alerts_continue_after_the_upgrade(tmp_path, django_db_blocker):
             "chat": {"Long on shop", "second"},
             "pager": {"paged", escalation},
         }
-
-
-@pytest.mark.django_db
-def test_alerts_that_1_0_sent_on_the_schema_of_1_2_are_resolved_but_not_repeated():
-    store_notified_alerts(current_apps)
-    adopt_notifications()
-    assert [create_due_notifications(NOW + minute * MINUTE) for minute in (1, 7)] == [0, 0]
-    end_alerts(*Alert.objects.all(), at_ms=NOW + 8 * MINUTE)
-    create_due_notifications(NOW + 8 * MINUTE)
-    resolved = Notification.objects.filter(kind="resolved")
-    assert {one.channel.name: set(one.message["incidents"]) for one in resolved} == {
-        "chat": {"Long on shop", "second"},
-        "pager": {"paged"},
-    }
-
-
-@pytest.mark.django_db
-def test_resolution_that_1_0_sent_on_the_schema_of_1_2_is_not_repeated():
-    store_notified_alerts(current_apps)
-    end_alerts(*Alert.objects.all(), at_ms=NOW + MINUTE)
-    Alert.objects.update(end_told_ms=NOW + MINUTE)
-    alert = Alert.objects.first()
-    about = {"rule": alert.rule, "broker": alert.broker, "kind": "resolved", "created_ms": NOW + MINUTE}
-    for channel in Channel.objects.all():
-        Notification.objects.create(key=channel.name, channel=channel, outcome="sent", message={}, **about)
-    adopt_notifications()
-    assert [row.closed_ms for row in Recipient.objects.all()] == [NOW + MINUTE] * 3
-    assert create_due_notifications(NOW + 2 * MINUTE) == 0

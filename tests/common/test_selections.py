@@ -10,10 +10,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from brokers.alerts.models import Silence
-from brokers.alerts.rules.document import RuleDocument, document_to_rule, rule_to_document
 from brokers.alerts.silences import BrokerSilences
 from brokers.core import clock
-from brokers.core.units.patterns import filter_names
 from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
@@ -135,18 +133,13 @@ def test_exclusion_wins_a_tie_and_owns_no_vhost(shop):
     assert not preview_team_import(read_teams(text)).changed
 
 
-def test_team_form_stores_what_an_older_release_can_read(shop, root, olga):
+def test_team_form_adds_and_removes_a_selection(shop, root, olga):
     team = Team.objects.create(name="Pay")
     form = Page.open(signed_in(root), f"/settings/teams/{team.pk}/patterns/new")
     assert "Enter a broker, vhost or queue name" in form.press("Add pattern").text
     page = form.press("Add pattern", broker="shop", vhost="mine", **TYPED)
     assert "nothing Except *.test Skips" in Page.open(signed_in(olga), f"/settings/teams/{team.pk}").text
     assert list_owned(shop, "Pay") == SELECTED
-    [stored] = Team.objects.get().queues
-    assert stored.keys() == {"broker", "vhost", "name"}
-    # An older release has only the name.
-    Team.objects.update(stored_selections={}, version=0)
-    assert list_owned(shop, "Pay") == []
     page.press("Remove")
     assert Team.objects.get().queues == []
 
@@ -187,12 +180,3 @@ def test_queue_list_shows_nothing_if_an_exclusion_would_be_cut_off(shop, root):
     assert "at most 2,000 characters" in page.text
     assert not len(page.context["list"].selection.ordered)
     assert make_api_client(root).call("GET", f"{url}?exclude={exclude}").status_code == 422
-
-
-@pytest.mark.parametrize("pattern", ["", "*", "pay"])
-def test_an_older_release_applies_a_sum_to_no_queue(pattern):
-    fields = {"name": "Total", "measure": "consumers", "below": 1, "object": pattern}
-    rule = document_to_rule(RuleDocument.model_validate(fields | {"sum": True}))
-    assert not any(filter_names(rule.object, DETAILS))
-    assert rule_to_document(rule).object == pattern
-    assert document_to_rule(RuleDocument.model_validate(fields), rule).object == pattern

@@ -107,7 +107,6 @@ def test_created_database_equals_a_migrated_one(database, tmp_path, request):
     assert database.manage("migrate") == "The database was created.\n"
 
     assert database.read_schema() == migrated.read_schema()
-    assert any("TRIGGER job_old_claim" in statement for statement in database.read_schema())
     assert database.read_rows() == migrated.read_rows()
 
 
@@ -118,7 +117,6 @@ def test_kill_during_creation_leaves_a_database_that_starts(database):
     output = database.manage("prepare")
     assert "Sign in as admin" in output
     assert "a few minutes" not in output
-    assert any("CREATE VIEW" in statement for statement in database.read_schema()) == bool(database.url)
 
 
 def test_only_one_of_two_processes_creates_the_database(database):

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from functools import partial
 
 import numpy as np
 import pytest
-from django.db.migrations.recorder import MigrationRecorder
 from django.test import Client
 
 from brokers.alerts.backtest import load_backtest_objects
 from brokers.alerts.models import Silence
 from brokers.alerts.rules.selection import RuleScope
 from brokers.alerts.tasks import tidy
-from brokers.core.clock import DAY_MS, now, now_ms
+from brokers.core.clock import DAY_MS, now_ms
 from brokers.core.large_tables import iter_in_pages, list_distinct_values
 from brokers.metrics.lag.flow import QueueFlow
 from brokers.metrics.series.metrics import Kind
@@ -97,21 +95,6 @@ def test_audit_page_stops_counting(client: Client, monkeypatch: pytest.MonkeyPat
     assert "More than" not in client.get("/settings/audit?who=al").text
 
 
-def backdate_upgrade(days: int) -> None:
-    MigrationRecorder.Migration.objects.update(applied=now() - timedelta(days=days))
-
-
-def test_upgrade_deletes_no_old_events_or_silences() -> None:
-    broker = make_broker()
-    PollState.objects.update(last_ok_ms=now_ms())
-    broker.events.create(at_ms=0)
-    Silence.objects.create(created_ms=0, starts_ms=0, ends_ms=0)
-    backdate_upgrade(399)
-    tidy()
-    delete_old_changes()
-    assert (broker.events.count(), Silence.objects.count()) == (1, 1)
-
-
 def test_queue_keeps_old_purges_of_its_dead_letter_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dashboard.timeline.queries.selection._MAX_MESSAGE_ACTIONS", 2)
     broker = make_broker()
@@ -125,7 +108,6 @@ def test_queue_keeps_old_purges_of_its_dead_letter_queue(monkeypatch: pytest.Mon
 
 
 def test_silences_expire_400_days_after_their_end() -> None:
-    backdate_upgrade(401)
     for days in (401, 399, -1):
         Silence.objects.create(reason=str(days), created_ms=0, starts_ms=0, ends_ms=now_ms() - days * DAY_MS)
     tidy()
@@ -140,7 +122,6 @@ def test_broker_events_never_expire_before_metrics(history_days: int, unreachabl
     broker = make_broker()
     set_retention(broker.pk, Retention(hour_d=history_days))
     PollState.objects.update(last_ok_ms=now_ms() - unreachable_days * DAY_MS)
-    backdate_upgrade(401)
     for days in (399, 401, 501):
         broker.events.create(title=str(days), at_ms=now_ms() - days * DAY_MS)
     broker.events.create(title="long downtime", at_ms=0, end_ms=now_ms())

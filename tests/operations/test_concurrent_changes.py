@@ -1,8 +1,6 @@
 """Tests for changes that someone else makes between an operation and its preview or undo."""
 
-import hashlib
 import io
-import json
 from datetime import timedelta
 
 import pytest
@@ -111,28 +109,6 @@ def test_confirmation_says_what_undo_cannot_restore(broker, vhost, amqp):
 
     assert undo_of(generated) == "This can’t be undone. Only RabbitMQ can create names that start with amq."
     assert "The binding from amq.headers to mails is not restored." in undo_of("mails")
-
-
-def test_operation_from_an_earlier_release_can_be_undone(any_broker, vhost):
-    """The intent is as 5bc6b26d stored it after changing a policy's priority from 1 to 2."""
-    shop, path = register_test_broker(any_broker), f"policies/{vhost}/limits"
-    old = {
-        "vhost": vhost,
-        "name": "limits",
-        "pattern": "^a",
-        "apply_to": "all",
-        "priority": 1,
-        "definition": {"expires": 9},
-    }
-    result = hashlib.sha256(json.dumps([{**old, "priority": 2}], sort_keys=True).encode()).hexdigest()
-    intent = {"undo": [{"operation": "policy.set", "values": old}], "result": result}
-    entry = AuditEntry.objects.create(action="policy.set", broker=shop, vhost=vhost, intent=intent, outcome="done")
-    any_broker.api("PUT", path, {"pattern": "^a", "priority": 3, "definition": {"expires": 9}})
-    with pytest.raises(ActionRefusedError, match="someone has changed this object"):
-        undo_audit_entry(get_command_line_actor(), shop, entry.pk, NO_CONSENT)
-    any_broker.api("PUT", path, {"pattern": "^a", "priority": 2, "definition": {"expires": 9}})
-    undo_audit_entry(get_command_line_actor(), shop, entry.pk, NO_CONSENT)
-    assert any_broker.api("GET", path)["priority"] == 1
 
 
 def test_undo_data_is_stored_encrypted(any_broker, vhost, settings):

@@ -73,7 +73,7 @@ class Installation:
             text=True,
             check=False,
         )
-        assert done.returncode == 0, done.stderr[-3000:]
+        assert done.returncode == 0, f"Exit status {done.returncode}: {done.stderr[-3000:]}"
         return done.stdout
 
 

@@ -33,6 +33,28 @@ MIGRATED = {
     "letters.0011_group_notes_to_history": {"/tables/letters_failuregroup/title", "/tables/letters_failuregroup/note"},
     "letters.0012_remove_group_note_and_count": {"/tables/letters_failuregroup/count"},
     "letters.0040_enable_undo": {"/tables/letters_archivesettings/is_undo_enabled"},
+    # `test_conversions.py` checks the new form of these values.
+    "alerts.0024_drop_unused_columns": {
+        *(f"/tables/alerts_alert/{name}" for name in ("told_ms", "end_told_ms", "escalate_at_ms", "escalated_ms")),
+        *(f"/tables/alerts_alert/{name}" for name in ("tell_again", "team_id")),
+        *(f"/tables/alerts_channel/{name}" for name in ("explicit_routing", "failure_told_ms", "fallback")),
+        *(f"/tables/alerts_{table}/{name}" for table in ("rule", "silence") for name in ("object", "stored_selection")),
+        "/tables/alerts_silence/renews_ms",
+    },
+    "auto_scans.0011_restore_constraints": {
+        f"/tables/auto_scans_autoscanrule/{name}" for name in ("queue", "stored_selection")
+    },
+    "health.0004_drop_newest_only": {"/tables/health_newestonly"},
+    "jobs.0010_drop_claim_count": {"/tables/jobs_job/claim_count"},
+    "letters.0045_drop_plain_content": {
+        *(f"/tables/letters_inboxletter/{name}" for name in ("exchange", "routing_key", "properties", "body")),
+        *(f"/tables/letters_tapslot/{name}" for name in ("vhost", "exchange", "ended_ms")),
+        *(f"/tables/letters_tapslot/{name}" for name in ("release_requests", "released_exchange")),
+        "/tables/letters_archivesettings/compaction",
+    },
+    "problems.0011_drop_check": {"/tables/problems_check"},
+    "series.0004_drop_stale": {"/tables/series_span/stale"},
+    "teams.0007_drop_stored_selections": {"/tables/teams_team/stored_selections"},
     "topology.0005_delete_dismissed_advice": {"/tables/topology_dismissedadvice"},
 }
 # A restore pauses jobs, stops collecting, discards overdue notifications and marks archived messages as possibly sent.
@@ -125,8 +147,9 @@ def old(install: Install, engine: str, files: dict[str, bytes]) -> Installation:
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_upgrade_keeps_data_and_credentials(upgraded, files, expected) -> None:
-    actual, later = upgraded.call("upgrade_steps:read_and_use", json.loads(files["credentials.json"]))
+    actual, later, archive = upgraded.call("upgrade_steps:read_and_use", json.loads(files["credentials.json"]))
     assert_same_data(actual, expected)
+    assert archive == list_archive_checksums(expected)
 
     # Days later, all raw polls and the hourly rollups are still there.
     before = expected["long_history"]
@@ -193,6 +216,15 @@ def remove_default_masking_rules(table: dict[str, list[Any]]) -> None:
         del values[-added:]
 
 
+def remove_converted_expectations(table: dict[str, list[Any]], expected: dict[str, Any]) -> None:
+    """Check that each `NewestOnly` row became two expectations, and leave only the release's own."""
+    marked = expected.get("health_newestonly", {}).get("name", [])
+    own = len(table["name"]) - 2 * len(marked)
+    assert sorted(table["name"][own:]) == sorted(marked * 2)
+    for values in table.values():
+        del values[own:]
+
+
 def assert_same_data(
     actual: dict[str, Any], expected: dict[str, Any], *, audited: str = "", changed: frozenset[str] = frozenset()
 ) -> None:
@@ -202,6 +234,8 @@ def assert_same_data(
         assert entry["action"] == audited
     if "content.0007_default_masking_rules" not in expected["migrations"]:
         remove_default_masking_rules(actual["tables"]["content_maskingrule"])
+    if "health.0004_drop_newest_only" not in expected["migrations"]:
+        remove_converted_expectations(actual["tables"]["health_expectation"], expected["tables"])
     ignored = changed.union(*(paths for name, paths in MIGRATED.items() if name not in expected["migrations"]))
     differences = list(find_differences(expected, actual, ignored | {"/migrations"}))
     assert not differences, "\n".join(differences[:30])

@@ -10,8 +10,8 @@ from typing import Any
 from unittest.mock import patch
 
 from django.db import connections
+from django.db.models import QuerySet
 
-from brokers.messages.archive.conversion import convert_everything
 from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
 from dashboard.install.backup import contents, restore
@@ -28,11 +28,11 @@ def migrate() -> None:
     run("migrate")
 
 
-def read_and_use(credentials: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return all data, and the long history after more days of polls."""
+def read_and_use(credentials: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any], list[str]]:
+    """Return all data, the long history after more days of polls, and the archive's checksums."""
     sample = read_sample()
     check_credentials(credentials)
-    return sample, extend_long_history()
+    return sample, extend_long_history(), _list_checksums(ArchivedMessage.objects.all())
 
 
 def restore_and_read(backup: str) -> dict[str, Any]:
@@ -41,16 +41,18 @@ def restore_and_read(backup: str) -> dict[str, Any]:
 
 
 def restore_over_newer_messages(backup: str, migrated: str) -> dict[str, list[str]]:
-    """Restore and convert. Return the newer bodies, and the checksums of the backup's."""
+    """Restore, and return the newer bodies, and the checksums of the backup's."""
     migrate()
     store_each_kind(Broker.objects.create(name="newer"), "newer")
     _restore_and_save_migrated_copy(Path(backup), Path(migrated))
-    convert_everything()
-    restored = ArchivedMessage.objects.exclude(broker__name="newer").order_by("pk")
     return {
         "newer": sorted(body for broker, _, body in read_stored() if broker == "newer"),
-        "restored": [f"crc32:{zlib.crc32(read_body(row)):08x}" for row in restored],
+        "restored": _list_checksums(ArchivedMessage.objects.exclude(broker__name="newer")),
     }
+
+
+def _list_checksums(rows: QuerySet[ArchivedMessage]) -> list[str]:
+    return [f"crc32:{zlib.crc32(read_body(row)):08x}" for row in rows.order_by("pk")]
 
 
 def _restore_and_save_migrated_copy(backup: Path, migrated: Path) -> None:

@@ -108,7 +108,9 @@ def test_dead_letter_queues_need_a_rule_that_works(admin):
     page = Page.open(admin, SETUP)
     assert "stores encrypted copies" in page.text
     page.press("Follow queues")
-    assert AutoScanRule.objects.filter(vhost="*", queue="*", mode="scan", raise_delivery_counts=False).exists()
+    assert AutoScanRule.objects.filter(
+        vhost="*", stored_selection={}, mode="scan", raise_delivery_counts=False
+    ).exists()
     assert is_done("dead-letters")
     AutoScanQueue.objects.create(broker=broker, vhost="/", queue="pay.dlq", attempted_ms=1, reason="Too long.")
     assert "can’t follow 1 of 1 queue" in Page.open(admin, SETUP).text

@@ -13,7 +13,6 @@ from brokers.rabbitmq.management.structs import Binding, Consumer, Policy, Queue
 from brokers.timeline import tasks
 from brokers.timeline.models import AffectedObject, Baseline, TemporaryQueueSummary
 from brokers.timeline.recorder import record_changes
-from brokers.timeline.state import VhostState, serialize_state
 from brokers.timeline.temporary_queues import MAX_FAMILIES
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.timeline.queries import TimelineTarget, list_changes_in_preceding_hour, list_chart_markers, read_timeline
@@ -59,20 +58,11 @@ def test_churn_is_one_event_and_no_change():
         assert [event.title for event in events] == ["Queue orders.1 deleted"]
 
 
-def test_state_of_an_earlier_release_causes_no_changes():
-    shop = make_broker()
-    queues = {name: {"type": "classic", "durable": True} for name in ("orders.1", *PODS[:2])}
-    state = serialize_state({"shop": VhostState({"queue": queues}, [("events", "queue", PODS[1], "", "")])})
-    Baseline.objects.create(broker=shop, management_url=shop.management_url, at_ms=now_ms(), state=state)
-    record(shop, *PODS[1:])
-    assert read_events() == [("Queue orders.1 deleted", "")]
-
-
 @pytest.mark.parametrize(("settings", "tracked"), [({}, PODS), ({"exclusive": True}, []), ({"auto_delete": True}, [])])
-def test_stored_state_has_the_queues_that_earlier_releases_track(settings, tracked):
+def test_only_the_bindings_of_expiring_queues_are_stored(settings, tracked):
     record(make_broker(), *PODS, **settings)
     stored = json.loads(zstandard.decompress(bytes(Baseline.objects.get().state)))["shop"]
-    assert stored["objects"]["queue"] == {name: {"type": "classic", "durable": True} for name in tracked}
+    assert stored["objects"]["queue"] == {}
     assert stored["bindings"] == [["events", "queue", name, "", ""] for name in tracked]
 
 

@@ -71,7 +71,7 @@ class Installation:
             make_user("tenant", (Role.OPERATOR, Broker.objects.get(pk=1), "/"))
             Channel.objects.create(name="hook", kind="webhook", fallback=True, problems=True, changed_ms=0)
             Rule.objects.create(name="Depth", kind="queue", measure="ready", above=200, notify=["hook"], changed_ms=0)
-            AutoScanRule.objects.create(broker_id=1, vhost="*", queue="*")
+            AutoScanRule.objects.create(broker_id=1, vhost="*")
             Team.objects.create(name="Shop", changed_ms=0)
             insert_queues(Past(days, _END_MS, queues))
             insert_records(Past(days, _END_MS, records))

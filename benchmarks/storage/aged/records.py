@@ -134,7 +134,7 @@ def insert_stored_messages(now_ms: int) -> None:
     """Size limits bound these messages, so every age has the same ones, next to the rows of those that have left."""
     queue = get_queue_name(2)
     messages = [Delivery(1, False, b"", b"work", b"\0\0", b'{"order": %d}' % number) for number in range(20)]
-    rule = AutoScanRule.objects.create(broker_id=1, vhost="/", queue=queue, mode="collect")
+    rule = AutoScanRule.objects.create(broker_id=1, vhost="/", stored_selection={"include": [queue]}, mode="collect")
     CollectedQueue.objects.create(broker_id=1, rule=rule, vhost="/", queue=queue)
     for name in (get_queue_name(1), queue):
         insert_messages(Broker.objects.get(pk=1), "/", name, messages, "")

@@ -91,10 +91,10 @@ class Entry(models.Model):
         snapshot = msgspec.convert(self.snapshot_json, AccessSnapshot)
         suggestion = snapshot.suggestion
         if "polling" in suggestion.limits:
-            # Warren 1.2 didn't store this field.
+            # A review is evidence, so its snapshot is never rewritten, and can lack this field.
             snapshot = replace(snapshot, unmeasured=tuple(snapshot.permissions))
         if not self.decision and suggestion.action == "narrow" and not suggestion.observed_ms:
-            # Suggestions in stored format 4 don't cover error paths.
+            # A suggestion without an observation period doesn't cover error paths.
             return replace(snapshot, suggestion=replace(suggestion, is_tentative=True))
         return snapshot
 

@@ -19,7 +19,6 @@ class _StoredState(msgspec.Struct, array_like=True):
     lasted_ms: bytes
     known_ms: bytes
     peak: bytes
-    # Warren 1.1 neither reads nor writes these.
     value: bytes = b""
     missing: bytes = b""
     gap_slots: bytes = b""

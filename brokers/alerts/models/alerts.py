@@ -57,13 +57,6 @@ class Alert(models.Model):
     acknowledged_ms = models.BigIntegerField(null=True)
     acknowledged_by = models.CharField(max_length=150, blank=True, default="")
     comment = models.TextField(blank=True, default="")
-    # These six are unused, but Warren 1.2 selects them during a rolling upgrade.
-    told_ms = models.BigIntegerField(null=True)
-    end_told_ms = models.BigIntegerField(null=True)
-    escalate_at_ms = models.BigIntegerField(null=True)
-    escalated_ms = models.BigIntegerField(null=True)
-    tell_again = models.BooleanField(default=False, db_default=False)
-    team_id = models.BigIntegerField(default=0, db_default=0)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [

@@ -23,12 +23,10 @@ class Channel(models.Model):
     kind = models.CharField(max_length=20)
     sealed = models.BinaryField(default=bytes)
     enabled = models.BooleanField(default=True)
-    # Receives system problems, and alerts from rules that name no channel.
+    # Receives system problems, and the alerts and problems that have no other channel.
     fallback = models.BooleanField(default=False)
     # Also receives the problems that Warren detects without a rule.
     problems = models.BooleanField(default=False, db_default=False)
-    # Never stands in for a missing fallback channel. Set by the forms; channels from the API and from 1.2 do stand in.
-    explicit_routing = models.BooleanField(default=False, db_default=False)
     # Notifications about failure groups include the masked exception.
     message_text = models.BooleanField(default=False, db_default=False)
     # The minimum severity to send.
@@ -39,8 +37,6 @@ class Channel(models.Model):
     last_ms = models.BigIntegerField(null=True)
     last_error = models.TextField(blank=True, default="")
     failing_since_ms = models.BigIntegerField(null=True)
-    # When this channel's failure was reported through another channel. Only Warren 1.1 reads it.
-    failure_told_ms = models.BigIntegerField(null=True)
 
     def __str__(self) -> str:
         return self.name
@@ -96,8 +92,6 @@ class Notification(models.Model):
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["next_try_ms"], name="notification_due", condition=Q(next_try_ms__isnull=False)),
-            # Only Warren 1.2 uses this index, each time it creates notifications.
-            models.Index(fields=["created_ms"], name="notification_ungrouped", condition=Q(group="")),
             models.Index(fields=["outcome", "channel"], name="notification_outcome"),
             models.Index(
                 fields=["channel", "next_try_ms"],

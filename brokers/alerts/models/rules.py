@@ -15,21 +15,20 @@ RESERVED_LABELS = frozenset({"alertname", "severity", "broker", "kind", "vhost",
 
 
 class SelectsNames(models.Model):
-    """A model that selects objects by name. Read and write `selection`, not the two columns."""
+    """A model that selects objects by name. Read and write `selection`."""
 
-    object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
-    stored_selection = models.JSONField(null=True, blank=True)
+    stored_selection = models.JSONField(default=dict, blank=True)
 
     class Meta:
         abstract = True
 
     @property
     def selection(self) -> NameSelection:
-        return NameSelection.from_stored(self.object, self.stored_selection)
+        return NameSelection.from_stored(self.stored_selection)
 
     @selection.setter
     def selection(self, selection: NameSelection) -> None:
-        self.object, self.stored_selection = selection.to_stored(NAME_LENGTH)
+        self.stored_selection = selection.to_stored()
 
 
 class OnMissing(models.TextChoices):

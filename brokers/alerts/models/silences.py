@@ -17,7 +17,7 @@ from brokers.alerts.models.rules import (
 
 def match_silences_to_renew(now_ms: int) -> Q:
     """Match the weekly silences whose stored period has passed."""
-    return Q(renews_ms__range=(0, now_ms), ends_ms=models.F("renews_ms"))
+    return Q(renews_ms__range=(0, now_ms))
 
 
 class Silence(SelectsNames):
@@ -42,9 +42,9 @@ class Silence(SelectsNames):
     names = models.JSONField(null=True, blank=True)
     # The silence has expired, and the alerts that were still firing have been notified again.
     done = models.BooleanField(default=False, db_default=False)
-    # `WeeklyHours`. `starts_ms` and `ends_ms` then hold one period, which is all that Warren 1.2 sees.
+    # `WeeklyHours`. `starts_ms` and `ends_ms` then hold the current or next period.
     weekly = models.JSONField(null=True, blank=True)
-    # A weekly silence repeats while this equals `ends_ms`, so Warren 1.2 can end one too.
+    # When a weekly silence moves on to its next period. Null once a user has ended it.
     renews_ms = models.BigIntegerField(null=True, blank=True, db_index=True)
 
     class Meta:

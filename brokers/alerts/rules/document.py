@@ -374,8 +374,7 @@ def document_to_rule(document: RuleDocument, rule: Rule | None = None) -> Rule:
     for name in _COPIED:
         value = getattr(document, name)
         setattr(row, _NAMES.get(name, name), value.value if isinstance(value, Enum) else value)
-    # Warren 1.1 would compare each object with the threshold of a sum.
-    row.object, row.stored_selection = document.selection.to_stored(NAME_LENGTH, hide_from_1_1=document.sum)
+    row.selection = document.selection
     return row
 
 

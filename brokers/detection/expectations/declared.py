@@ -1,4 +1,4 @@
-"""Keeps an expectation for each fault that a team's pattern or a `NewestOnly` row declares as expected."""
+"""Keeps an expectation for each fault that a team's pattern declares as expected."""
 
 from __future__ import annotations
 
@@ -9,22 +9,18 @@ from fnmatch import fnmatchcase
 
 from django.db import transaction
 
-from brokers.core.severity import Severity
 from brokers.detection.expectations.storage import Changes, create_expectations, delete_expectations
-from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.cache import load_expectations
 from brokers.findings.expected.levels import suggest_upper_level
 from brokers.findings.expected.matching import Origin, build_expectation, can_be_declared, explain_excess
-from brokers.findings.expected.models import Expectation, NewestOnly, Target, create_version
+from brokers.findings.expected.models import Expectation, Target, create_version
 from brokers.findings.finding import Finding
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import Team
 from brokers.teams.ownership import load_owners
 from brokers.teams.patterns import QueuePattern
-
-_NEWEST_ONLY_TITLES = {Code.LOSING_MESSAGES: "Full and losing messages", Code.EXPIRING: "Messages expiring"}
 
 
 def apply_team_expectations(brokers: Iterable[Broker], now_ms: int) -> None:
@@ -37,33 +33,16 @@ def sync_declared_expectations(broker: Broker, current: Mapping[Target, Finding]
     """A declaration answers a question, but never replaces what a user has marked."""
     rows = load_expectations(broker.pk).rows
     declared = {row.target: row for row in _iter_team_expectations(broker, rows, current, now_ms)}
-    declared |= {row.target: row for row in _iter_newest_only_expectations(broker, rows)}
     obsolete = []
     for target, row in rows.items():
         if row.origin == Origin.USER or declared.get(target) is row:
             declared.pop(target, None)
-        elif target in declared or row.origin in {Origin.TEAM, Origin.NEWEST_ONLY}:
+        elif target in declared or row.origin == Origin.TEAM:
             obsolete.append(row)
     if obsolete or declared:
         with transaction.atomic():
             delete_expectations(obsolete)
             create_expectations(list(declared.values()))
-
-
-def _iter_newest_only_expectations(broker: Broker, rows: Mapping[Target, Expectation]) -> Iterator[Expectation]:
-    for mark in NewestOnly.objects.filter(broker=broker):
-        for code, title in _NEWEST_ONLY_TITLES.items():
-            row = rows.get(("queue", mark.vhost, mark.name, code))
-            if row is None or row.origin != Origin.NEWEST_ONLY:
-                finding = Finding(
-                    code=code, kind="queue", vhost=mark.vhost, name=mark.name, severity=Severity.CRITICAL, title=title
-                )
-                row = build_expectation(broker.pk, finding, Origin.NEWEST_ONLY, mark.at_ms)
-                row.who = mark.who
-                row.reason = "The queue keeps only its newest messages."
-                row.recurring = True
-                row.up_to = None
-            yield row
 
 
 def _iter_team_expectations(

@@ -94,7 +94,7 @@ def _has_ended(row: Expectation, finding: Finding | None, now_ms: int) -> bool:
     # A queue that was consumed is no longer unused, so losing its consumer is a new outage.
     if not row.recurring or row.code == Code.NO_CONSUMER:
         return missing_for_ms >= _GONE_MS
-    return row.origin not in {Origin.USER, Origin.NEWEST_ONLY} and missing_for_ms >= _KEPT_MS
+    return row.origin != Origin.USER and missing_for_ms >= _KEPT_MS
 
 
 def _lasts_without_finding(row: Expectation, broker: Broker, now_ms: int) -> bool:

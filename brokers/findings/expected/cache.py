@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from brokers.core.versions import Version, cache_until_changed
 from brokers.findings.codes import Code
-from brokers.findings.expected.models import Expectation, NewestOnly, Target
+from brokers.findings.expected.models import Expectation, Target
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +36,5 @@ def load_expectations(broker_id: int) -> Expectations:
 
 
 def list_queues_with_expected_drops(broker_id: int) -> frozenset[tuple[str, str]]:
-    """Return the queues that are meant to be full. Right after an upgrade, only `NewestOnly` knows some of them."""
-    marked = NewestOnly.objects.filter(broker_id=broker_id).values_list("vhost", "name")
-    return load_expectations(broker_id).list_queues(Code.LOSING_MESSAGES) | frozenset(marked)
+    """Return the queues that are meant to be full."""
+    return load_expectations(broker_id).list_queues(Code.LOSING_MESSAGES)

@@ -25,9 +25,8 @@ class Expectation(models.Model):
 
     class Origin(models.TextChoices):
         USER = "user"
-        # These two follow a team's pattern or a `NewestOnly` row.
+        # Follows a team's pattern.
         TEAM = "team"
-        NEWEST_ONLY = "newest_only"
         # A user set the queue's work pattern. The row hides the fault until the detectors use that pattern.
         WORK_PATTERN = "work_pattern"
         # The fault already existed when the broker was added, and nobody has answered whether it is expected.
@@ -35,8 +34,7 @@ class Expectation(models.Model):
         # A user answered that the fault is not expected. The row only prevents a second question.
         REJECTED = "rejected"
 
-    # Without a constraint, so that earlier releases can still delete a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="expectations", db_constraint=False)
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="expectations")
     kind = models.CharField(max_length=20)
     vhost = models.TextField(blank=True, default="")
     name = models.TextField(blank=True, default="")
@@ -85,18 +83,3 @@ class Expectation(models.Model):
     @property
     def known_up_to(self) -> float | None:
         return None if self.awaits_level else self.up_to
-
-
-class NewestOnly(models.Model):
-    """A queue whose dropped and expired messages are expected at any level. Only Warren 1.0 and 1.1 create rows."""
-
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="newest_only")
-    vhost = models.CharField(max_length=1020, blank=True, default="")
-    name = models.CharField(max_length=1020)
-    who = models.CharField(max_length=150, blank=True, default="")
-    at_ms = models.BigIntegerField()
-
-    class Meta:
-        constraints: ClassVar[list[models.BaseConstraint]] = [
-            models.UniqueConstraint(fields=["broker", "vhost", "name"], name="newest_only_queue"),
-        ]

@@ -18,7 +18,7 @@ class TaskStatus(models.Model):
     """The last success, last error and lease of a task, or of one part of a task."""
 
     name = models.CharField(max_length=200)
-    # 0 if the work concerns no single broker. A foreign key would keep earlier releases from removing a broker.
+    # 0 if the work concerns no single broker. A restore replaces the brokers, but keeps these rows.
     broker_id = models.BigIntegerField(default=0)
     succeeded_ms = models.BigIntegerField(null=True)
     failed_ms = models.BigIntegerField(null=True)
@@ -44,7 +44,7 @@ class TaskStatus(models.Model):
 class BackupResult(models.Model):
     """The latest result of a broker's nightly definitions backup, or of `warren backup`."""
 
-    # 0 for `warren backup`. Not a foreign key, which would keep the previous release from removing a broker.
+    # 0 for `warren backup`.
     broker_id = models.BigIntegerField(primary_key=True)
     attempted_ms = models.BigIntegerField(default=0)
     succeeded_ms = models.BigIntegerField(null=True)

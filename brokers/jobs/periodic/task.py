@@ -13,8 +13,6 @@ LONGEST_BEAT_S = 300.0
 class PeriodicTask:
     """Functions and queries are given as dotted paths, so that beat imports only the due checks."""
 
-    # Celery's name for the task. Queued messages and earlier releases use it, so it never changes.
-    name: str
     # The name that users see.
     label: str
     # Does the work, and raises an exception if it fails.
@@ -37,8 +35,11 @@ class PeriodicTask:
     # The task skips runs to stay within this share of a core.
     cpu_share: float | None = None
     queue: str = DEFAULT_QUEUE
-    # Other names under which earlier releases send the task.
-    aliases: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """Celery's name for the task."""
+        return self.run
 
     @property
     def has_due_check(self) -> bool:

@@ -1,4 +1,4 @@
-"""Loads and erases the content of archived messages, whether it is in a segment or an older release stored it."""
+"""Loads and erases the content of archived messages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from brokers.messages.errors import MessageGoneError
 from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, Place
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
-NO_PLAIN_CONTENT: Final = {"plain_exchange": b"", "plain_routing_key": b"", "plain_properties": b"", "plain_body": b""}
 # A row outlives its content, so that Warren recognizes the message if a broker's crash brings it back.
 DEPARTED_KEPT_MS: Final = 30 * clock.DAY_MS
 # A note that keeps a restore from bringing the message back. It is stored, so never reword it.
@@ -47,9 +46,6 @@ def load_contents(messages: Iterable[ArchivedMessage], *, skips_damaged: bool = 
     for row in rows:
         if row.segment_id is not None:
             by_segment[row.segment_id].append(row)
-        elif row.place in WITH_CONTENT:
-            parts = (row.plain_exchange, row.plain_routing_key, row.plain_properties, row.plain_body)
-            row.loaded_content = RawMessage(*map(bytes, parts))
     for segment_id, members in by_segment.items():
         contents = segments.read_intact_segment(segment_id) if skips_damaged else segments.read_segment(segment_id)
         if contents is None:
@@ -96,18 +92,21 @@ def erase_batch(queue: _Queue, places: Mapping[int, str], place: Place | None, b
     if place is None:
         rows.delete()
     else:
-        departure = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **build_erased_columns()}
+        now_ms = clock.now_ms()
+        departure = {
+            "note": "",
+            "left_ms": now_ms,
+            "left_by": by_whom[:150],
+            "segment": None,
+            "slot": None,
+            "properties_size": 0,
+            "expires_ms": now_ms + DEPARTED_KEPT_MS,
+        }
         rows.update(place=place, **(departure | changes))
     _erase_from_segments(positions.values(), keys)
     broker_id, vhost, name = queue
     archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=name)
     return len(positions)
-
-
-def build_erased_columns() -> dict[str, object]:
-    """Return the values for a row whose message has left."""
-    expires_ms = clock.now_ms() + DEPARTED_KEPT_MS
-    return {**NO_PLAIN_CONTENT, "segment": None, "slot": None, "properties_size": 0, "expires_ms": expires_ms}
 
 
 def _plan_batches(
@@ -118,7 +117,7 @@ def _plan_batches(
     rows = messages.values_list("pk", "place", "broker_id", "vhost", "queue", "segment")
     for pk, place, broker_id, vhost, name, segment_id in rows.iterator():
         if place in only_from:
-            groups[(broker_id, vhost, name), segment_id or -(pk // _BATCH)][pk] = place
+            groups[(broker_id, vhost, name), segment_id or 0][pk] = place
     batches: list[tuple[_Queue, dict[int, str]]] = []
     for (queue, _), places in sorted(groups.items()):
         if not batches or batches[-1][0] != queue or len(batches[-1][1]) + len(places) > _BATCH:

@@ -16,7 +16,7 @@ def get_damaged_segments() -> QuerySet[ArchiveSegment]:
 
 
 def find_damage(stored: QuerySet[ArchiveSegment]) -> dict[int, int]:
-    """Decrypt segments, and return the message count of each damaged one by ID. This works on 1.2's tables too."""
+    """Decrypt segments, and return the message count of each damaged one by ID."""
     rows = stored.values_list("pk", "count", "key__sealed_key", "sealed").iterator(chunk_size=4)
     return {
         pk: count for pk, count, key, sealed in rows if (cipher := find_cipher(key)) and not is_intact(cipher, sealed)

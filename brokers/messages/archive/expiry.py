@@ -8,8 +8,7 @@ from django.db import transaction
 from django.db.models import F, Q, QuerySet
 
 from brokers.core import clock
-from brokers.core.large_tables import match_ids
-from brokers.messages.archive.place_field import match_place_unindexed
+from brokers.core.large_tables import match_ids, match_unindexed
 from brokers.messages.archive.segments import can_decrypt, lock_keys
 from brokers.messages.archive.space import load_settings
 from brokers.messages.models import ArchivedMessage, ArchiveKey, Place
@@ -29,7 +28,7 @@ def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
 
 
 def get_messages_past_ttl() -> QuerySet[ArchivedMessage]:
-    return ArchivedMessage.objects.filter(match_place_unindexed(Place.HERE), expires_ms__lte=clock.now_ms())
+    return ArchivedMessage.objects.filter(match_unindexed("place", Place.HERE), expires_ms__lte=clock.now_ms())
 
 
 def get_waiting_messages(broker_id: int, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
@@ -45,7 +44,7 @@ def set_ttl(messages: QuerySet[ArchivedMessage], ttl_ms: int | None) -> int:
     """Change the TTL of one queue's messages in small transactions, and return how many there were."""
     ids = list(messages.values_list("pk", flat=True))
     # Once a message has left, `expires_ms` means something else.
-    is_waiting = match_place_unindexed(Place.HERE) | match_place_unindexed(Place.LEAVING)
+    is_waiting = match_unindexed("place", *_WAITING)
     for first in range(0, len(ids), _BATCH):
         rows = ArchivedMessage.objects.filter(match_ids(ids[first : first + _BATCH]), is_waiting)
         with transaction.atomic():

@@ -9,7 +9,7 @@ from typing import Final
 from django.db.models import Count, Sum
 
 from brokers.messages.errors import ArchiveFullError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveSegment, ArchiveSettings, Place
+from brokers.messages.models import ArchivedMessage, ArchiveSegment, ArchiveSettings, Place
 from brokers.polling.disk import get_disk_space
 
 # What an archived message's row and index entries take, in addition to its content.
@@ -94,10 +94,9 @@ def count_messages_by_queue(broker_id: int) -> Counter[tuple[str, str]]:
     stored = ArchiveSegment.objects.filter(key__broker_id=broker_id, job_id=None)
     for vhost, queue, count in stored.values_list("key__vhost", "key__queue").annotate(Sum("count")):
         counts[vhost, queue] = count
-    others = ArchivedMessage.objects.filter(broker_id=broker_id, place__stored_in=WITH_CONTENT)
-    totals = others.values_list("place", "vhost", "queue").annotate(Count("pk"), Count("segment"))
-    for place, vhost, queue, count, encrypted in totals:
-        counts[vhost, queue] += -encrypted if place == Place.COPY else count
+    copies = ArchivedMessage.objects.filter(broker_id=broker_id, place=Place.COPY)
+    for vhost, queue, count in copies.values_list("vhost", "queue").annotate(Count("pk")):
+        counts[vhost, queue] -= count
     return +counts
 
 

@@ -7,17 +7,15 @@ from operator import itemgetter
 
 from django.db import connection, transaction
 from django.db.models import F, QuerySet
-from django.db.models.functions import Coalesce
 
 from brokers.core import clock
-from brokers.core.large_tables import match_ids
+from brokers.core.large_tables import match_ids, match_unindexed
 from brokers.jobs.models import Job
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import load_contents
 from brokers.messages.archive.durable_commits import durable_commits
 from brokers.messages.archive.group_keys import compute_initial_group_keys
 from brokers.messages.archive.notes import ArchiveNote
-from brokers.messages.archive.place_field import SEALED_PLACES, match_place_unindexed
 from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.batching import split_into_batches
 from brokers.messages.content.decoding.values import MAX_BYTES
@@ -32,17 +30,16 @@ from brokers.rabbitmq.dead_letters.deaths import DEATH_HEADERS, get_delivery_cou
 from brokers.registry.models import Broker
 
 # The size of a row's message in memory. Headers can be larger than the body.
-CONTENT_SIZE = F("size") + Coalesce("properties_size", 0)
+CONTENT_SIZE = F("size") + F("properties_size")
 # A message that was dead-lettered into a safety queue has that queue's name as its routing key.
 _SAFETY_QUEUE = b"warren.safety."
 # `bulk_create` takes several times as long as everything else that archiving does with a message.
 _INSERT = """
     INSERT INTO letters_inboxletter (
-        exchange, routing_key, properties, body, acknowledged,
-        broker_id, vhost, queue, taken_ms, taken_by, place, expires_ms,
+        acknowledged, broker_id, vhost, queue, taken_ms, taken_by, place, expires_ms,
         size, properties_size, group_key, digest, rescue_digest, redelivered, delivery_count, note, doubt,
         segment_id, slot
-    ) VALUES ({0}, {0}, {0}, {0}, FALSE, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)
+    ) VALUES (FALSE, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)
 """
 IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
 
@@ -95,7 +92,7 @@ def insert_messages(
     digests = digests or [hash_message(message) for message in messages]
     now_ms = clock.now_ms()
     expires_ms = None if ttl_ms is None else now_ms + ttl_ms
-    shared = (broker.pk, vhost, queue, now_ms, by_whom[:150], SEALED_PLACES.get(place, place.value), expires_ms)
+    shared = (broker.pk, vhost, queue, now_ms, by_whom[:150], place.value, expires_ms)
     texts = [(note.text, note.doubt.value) for note in notes] or [("", "")] * len(messages)
     values = [
         (
@@ -114,8 +111,7 @@ def insert_messages(
     with durable_commits(), transaction.atomic(savepoint=False), connection.cursor() as cursor:
         written = segments.write_segments(broker.pk, vhost, queue, messages)
         positions = segments.list_positions(written)
-        statement = _INSERT.format("x''" if connection.vendor == "sqlite" else "''")
-        cursor.executemany(statement, [row + position for row, position in zip(values, positions, strict=True)])
+        cursor.executemany(_INSERT, [row + position for row, position in zip(values, positions, strict=True)])
         ids = sorted(ArchivedMessage.objects.filter(segment__in=written).values_list("pk", flat=True))
         if ids and place is Place.HERE:
             where = {"broker_id": broker.pk, "vhost": vhost, "queue": queue}
@@ -164,7 +160,7 @@ def iter_loaded_messages(
 def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:
     """Mark archived messages as being sent, and return the IDs of those claimed. Lock the queue's keys first."""
     messages = ArchivedMessage.objects.filter(match_ids(ids))
-    if messages.filter(match_place_unindexed(Place.HERE)).update(place=Place.LEAVING, job=job) == len(ids):
+    if messages.filter(match_unindexed("place", Place.HERE)).update(place=Place.LEAVING, job=job) == len(ids):
         return set(ids)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 

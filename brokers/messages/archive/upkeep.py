@@ -1,4 +1,4 @@
-"""The archive's background work: encrypting old rows, merging small segments and deleting what is no longer needed."""
+"""The archive's background work: merging small segments and deleting what is no longer needed."""
 
 from __future__ import annotations
 
@@ -6,30 +6,24 @@ import logging
 from collections.abc import Iterator
 from typing import Final
 
-from django.db import transaction
+from django.db import connection, transaction
 from django.db.models import Count
 
 from brokers.core import clock
 from brokers.core.batch_delete import delete_in_batches
-from brokers.core.older_releases import describe_older_process
-from brokers.jobs.models import ACTIVE, LIVE, Job
+from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.periodic.parts import record_failure
 from brokers.messages.archive import segments
-from brokers.messages.archive.compaction import compact_if_due
-from brokers.messages.archive.contents import load_contents
-from brokers.messages.archive.conversion import convert_next_batch, write_rows_to_segments
+from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.archive.damage import get_damaged_segments
-from brokers.messages.archive.space import is_disk_low
 from brokers.messages.errors import ArchiveUnreadableError
-from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment, Place
-from brokers.messages.replay.sources.archive_source import return_unconfirmed_messages_to_archive
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveKey, ArchiveSegment
 
 logger = logging.getLogger(__name__)
 
-# The next run continues the conversion.
-_CONVERSION_S: Final = 45.0
 # SQLite doesn't queue writers, so they get the lock only while it is free.
 _PAUSE_S: Final = 0.02
+_POINT_TO_SEGMENT: Final = "UPDATE letters_inboxletter SET segment_id = %s, slot = %s WHERE id = %s"
 
 
 def maintain_archive() -> None:
@@ -39,30 +33,7 @@ def maintain_archive() -> None:
     # Without the broker's ack, the row is still needed to recognize a redelivery.
     departed = ArchivedMessage.objects.exclude(place__in=WITH_CONTENT).filter(acknowledged=True)
     delete_in_batches(departed.filter(expires_ms__lte=now_ms))
-    _release_messages_of_ended_jobs()
-    convert_old_rows()
     merge_small_segments()
-
-
-def _release_messages_of_ended_jobs() -> None:
-    """If Warren 1.1 cancels an interrupted job, it doesn't see the encrypted messages that the job was sending."""
-    senders = set(ArchivedMessage.objects.filter(place=Place.LEAVING).values_list("job", flat=True))
-    for job_id in Job.objects.filter(pk__in=senders).exclude(state__in=LIVE).values_list("pk", flat=True):
-        return_unconfirmed_messages_to_archive(job_id)
-
-
-def describe_conversion_delay() -> str:
-    """Return why old rows can't be encrypted now, or an empty string."""
-    return describe_older_process() or ("Warren's disk is almost full." if is_disk_low() else "")
-
-
-def convert_old_rows() -> None:
-    end = clock.monotonic() + _CONVERSION_S
-    while clock.monotonic() < end and not describe_conversion_delay():
-        if not convert_next_batch():
-            compact_if_due()
-            return
-        clock.sleep(_PAUSE_S)
 
 
 def merge_small_segments() -> None:
@@ -105,5 +76,12 @@ def _merge_segments(queue: tuple[int, str, str], ids: list[int]) -> None:
     # Waiting for a row could deadlock with a job that updates many of them. The next run tries again.
     rows = list(members.order_by("pk").select_for_update(skip_locked=True))
     if len(rows) == members.count():
-        write_rows_to_segments(queue, load_contents(rows))
+        _write_rows_to_segments(queue, load_contents(rows))
         segments.delete_segments(ArchiveSegment.objects.filter(pk__in=ids))
+
+
+def _write_rows_to_segments(queue: tuple[int, str, str], rows: list[ArchivedMessage]) -> None:
+    written = segments.write_segments(*queue, [read_content(row) for row in rows])
+    values = [(*position, row.pk) for position, row in zip(segments.list_positions(written), rows, strict=True)]
+    with connection.cursor() as cursor:
+        cursor.executemany(_POINT_TO_SEGMENT, values)

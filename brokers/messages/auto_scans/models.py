@@ -26,27 +26,22 @@ class AutoScanRule(models.Model):
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
     vhost = models.CharField(max_length=255, default="*")
-    # Read and write `selection`, not these two columns.
-    queue = models.CharField(max_length=255, default="*")
-    stored_selection = models.JSONField(null=True, blank=True)
+    # Read and write `selection`.
+    stored_selection = models.JSONField(default=dict, blank=True)
     mode = models.CharField(max_length=10, choices=FollowMode.choices, default="scan", db_default="scan")
     # Accepts `safety.DELIVERY_COUNT_RISK`.
     raise_delivery_counts = models.BooleanField(default=False, db_default=False)
 
     class Meta:
         ordering: ClassVar[list[str]] = ["id"]
-        constraints: ClassVar[list[models.BaseConstraint]] = [
-            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_rule"),
-        ]
 
     @property
     def selection(self) -> NameSelection:
-        return NameSelection.from_stored("" if self.queue == "*" else self.queue, self.stored_selection)
+        return NameSelection.from_stored(self.stored_selection)
 
     @selection.setter
     def selection(self, selection: NameSelection) -> None:
-        pattern, self.stored_selection = selection.to_stored(255)
-        self.queue = pattern or "*"
+        self.stored_selection = selection.to_stored()
 
     @cached_property
     def only_queue(self) -> tuple[str, str] | None:
@@ -100,14 +95,10 @@ class AutoScanQueue(models.Model):
 
 
 class CollectedQueue(models.Model):
-    """An administrator's confirmation that Warren collects a queue, and the state of that collecting.
+    """An administrator's confirmation that Warren collects a queue, and the state of that collecting."""
 
-    1.1 deletes `AutoScanQueue` rows as it likes, and doesn't know this table. It can delete a row's rule or broker, so
-    query through `collected.get_collected_queues`.
-    """
-
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
-    rule = models.ForeignKey(AutoScanRule, on_delete=models.CASCADE, db_constraint=False, related_name="collected")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
+    rule = models.ForeignKey(AutoScanRule, on_delete=models.CASCADE, related_name="collected")
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     confirmed_ms = models.BigIntegerField(default=0)

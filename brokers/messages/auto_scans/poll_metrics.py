@@ -14,7 +14,6 @@ from django.db.models import Exists, OuterRef
 
 from brokers.core.clock import MINUTE_MS
 from brokers.messages.archive.contents import read_content
-from brokers.messages.archive.place_field import SEALED_PLACES
 from brokers.messages.archive.storage import get_stored_messages
 from brokers.messages.auto_scans.collected import get_collected_queues, load_collected_counts
 from brokers.messages.content.failure_time import read_failure_time
@@ -168,12 +167,7 @@ class _CollectedQueues:
         return times_ms
 
     def _find_oldest_message(self, row: int) -> ArchivedMessage | None:
-        messages = ArchivedMessage.objects.filter(**self._places[row]).order_by("pk").defer("plain_body")
-        # The index is in ID order only within one stored place.
-        firsts = [
-            messages.filter(place__stored_in=[place]).first() for place in (Place.HERE.value, SEALED_PLACES[Place.HERE])
-        ]
-        return min((first for first in firsts if first), key=lambda first: first.archived_ms, default=None)
+        return ArchivedMessage.objects.filter(**self._places[row], place=Place.HERE).order_by("pk").first()
 
     def _read_oldest_failure_age(self, row: int) -> float:
         """Return the seconds since the oldest message failed, or NaN if that is unknown."""

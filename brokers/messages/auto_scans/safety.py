@@ -16,7 +16,7 @@ from brokers.messages.reading.read_decision import ReadDecision
 
 
 class ReasonCode(StrEnum):
-    """The kinds of obstacle that Warren treats differently. Up to 1.2, only the text was stored."""
+    """The kinds of obstacle that Warren treats differently."""
 
     NONE = ""
     OTHER = "other"

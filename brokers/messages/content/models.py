@@ -108,8 +108,7 @@ class TraceLink(models.Model):
 class SavedHeaderEdit(models.Model):
     """A header that every replay from one queue resets or removes."""
 
-    # No constraint, so that Warren 1.1, which doesn't know this table, can still delete a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     path = models.CharField(max_length=MAX_HEADER_PATH)
@@ -124,7 +123,7 @@ class SavedHeaderEdit(models.Model):
 class ReplayChoice(models.Model):
     """A user's answer about a queue, which later replay dialogs reuse. See `replay.routing.choices`."""
 
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     subject = models.CharField(max_length=32)

@@ -10,7 +10,6 @@ from brokers.messages.models.archive import (
     ArchiveSegment,
     ArchiveSettings,
     ArchivedMessage,
-    Compaction,
     DroppedCopies,
     Place,
 )
@@ -29,7 +28,6 @@ __all__ = [
     "ArchiveSegment",
     "ArchiveSettings",
     "ArchivedMessage",
-    "Compaction",
     "DroppedCopies",
     "FailureGroup",
     "GroupEvent",

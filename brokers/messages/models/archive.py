@@ -7,7 +7,6 @@ from typing import ClassVar
 from django.db import models
 
 from brokers.jobs.models import Job
-from brokers.messages.archive.place_field import PlaceField, PlaceQuerySet
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 
@@ -29,14 +28,6 @@ class Place(models.TextChoices):
 WITH_CONTENT = (Place.HERE, Place.LEAVING, Place.COPY)
 
 
-class Compaction(models.TextChoices):
-    """Whether the database's files must be rewritten. See `brokers.messages.archive.compaction`."""
-
-    DONE = "done"
-    DUE = "due"
-    MANUAL = "manual"
-
-
 class ArchiveSettings(models.Model):
     """The single row that limits the archive and the undo copies. Without it, the defaults apply."""
 
@@ -47,7 +38,6 @@ class ArchiveSettings(models.Model):
     undo_limit_bytes = models.BigIntegerField(default=1 << 30)
     # How many archived messages have expired so far.
     expired_count = models.BigIntegerField(default=0, db_default=0)
-    compaction = models.CharField(max_length=10, choices=Compaction.choices, default=Compaction.DONE, db_default="done")
 
 
 class ArchiveKey(models.Model):
@@ -56,7 +46,6 @@ class ArchiveKey(models.Model):
     A queue has several keys after a restore, or if messages were stored while the installation's key was missing.
     """
 
-    # The constraint keeps Warren 1.1 from removing a broker with messages that its confirmation can't count.
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_index=False)
     vhost = models.CharField(max_length=1020)
     queue = models.CharField(max_length=1020)
@@ -105,7 +94,7 @@ class ArchiveSegment(models.Model):
 class DroppedCopies(models.Model):
     """How many of a job's undo copies were dropped early. A running job would overwrite this in its own counts."""
 
-    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+")
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, related_name="+")
     count = models.BigIntegerField(default=0)
 
 
@@ -125,14 +114,9 @@ class ArchivedMessage(models.Model):
     # Where the content is. Null once the message has left.
     segment = models.ForeignKey(ArchiveSegment, on_delete=models.DO_NOTHING, null=True, related_name="messages")
     slot = models.SmallIntegerField(null=True)
-    # The content as releases up to 1.1 store it, until `archive.conversion` moves it to a segment.
-    plain_exchange = models.BinaryField(db_column="exchange")
-    plain_routing_key = models.BinaryField(db_column="routing_key")
-    plain_properties = models.BinaryField(db_column="properties")
-    plain_body = models.BinaryField(db_column="body")
-    # In bytes. `size` is the body's, and `properties_size` is null for unencrypted content.
+    # In bytes. `size` is the body's.
     size = models.PositiveIntegerField()
-    properties_size = models.IntegerField(null=True)
+    properties_size = models.IntegerField(default=0)
     # When the TTL of a collected queue ends for this message. Once the message has left: when this row is deleted.
     expires_ms = models.BigIntegerField(null=True)
     # Identifies the message. See `brokers.messages.identity`.
@@ -148,16 +132,15 @@ class ArchivedMessage(models.Model):
     read_since = models.BooleanField(null=True)
     # The key of its failure group (see `brokers.messages.groups`). It can be empty: see `archive.group_keys`.
     group_key = models.CharField(max_length=64, blank=True, default="")
-    place = PlaceField(max_length=10, choices=Place.choices, default=Place.HERE)
+    place = models.CharField(max_length=10, choices=Place.choices, default=Place.HERE)
     # When the message left the archive or the safety copies, and who removed it.
     left_ms = models.BigIntegerField(null=True)
     left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
     note = models.TextField(blank=True, default="")
-    # Why the message may already be at its target. Read it with `archive.notes.read_doubt`.
-    doubt = models.CharField(max_length=20, null=True)  # noqa: DJ001 - null in the rows that releases up to 1.1 write
+    # Why the message may already be at its target: an `archive.notes.Doubt`.
+    doubt = models.CharField(max_length=20, blank=True, default="")
 
-    objects = PlaceQuerySet.as_manager()
     # The cache of `contents.read_content`.
     loaded_content: RawMessage | None = None
 
@@ -174,5 +157,4 @@ class ArchivedMessage(models.Model):
             # With a plain index on `job` or `broker`, SQLite would prefer it and read most of the table.
             models.Index(fields=["job"], condition=models.Q(job__isnull=False), name="inbox_job"),
             models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="inbox_expiry"),
-            models.Index(fields=["id"], condition=models.Q(properties_size=None), name="inbox_unconverted"),
         ]

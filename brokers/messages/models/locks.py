@@ -70,17 +70,10 @@ class MemoryReservation(models.Model):
 class TapSlot(models.Model):
     """A lease on one of a broker's live taps. See `brokers.messages.tap.slots`."""
 
-    # Without a constraint, the previous release can still delete a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
     number = models.PositiveSmallIntegerField()
     claim = models.CharField(max_length=16, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
-    # Unused. These five columns stay for as long as 1.3 must run on today's schema.
-    vhost = models.TextField(default="")
-    exchange = models.TextField(default="")
-    release_requests = models.IntegerField(default=0, db_default=0)
-    released_exchange = models.TextField(default="", db_default="")
-    ended_ms = models.BigIntegerField(default=0)
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=["broker", "number"], name="one_tap_per_slot"),)

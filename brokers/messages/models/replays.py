@@ -34,14 +34,14 @@ class LedgerBatch(models.Model):
 class ReplayEdit(models.Model):
     """The edited message that a replay sends, encrypted with the installation's key."""
 
-    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+")
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, related_name="+")
     sealed = models.BinaryField()
 
 
 class RepeatFailure(models.Model):
     """A replayed message that Warren has seen in a dead-letter queue. See `replay.watch.repeat_failures`."""
 
-    # A foreign key would keep older releases from deleting the job.
+    # The rows are deleted long before the job. See `delete_old_failures`.
     job_id = models.BigIntegerField()
     queue = models.CharField(max_length=1020)
     message_id = models.BinaryField()

@@ -29,7 +29,7 @@ class Scan(models.Model):
     # When the last message was read. Null while the queue is being read.
     scanned_ms = models.BigIntegerField(null=True)
     expires_ms = models.BigIntegerField()
-    # False until the first analysis is complete. Always false for an archive, because Warren 1.1 can't read its scan.
+    # False until the first analysis is complete. Always false for an archive, whose `revision` shows that.
     is_ready = models.BooleanField(default=False)
     count = models.PositiveIntegerField(default=0)
     # The queue's ready messages when the scan started. Null if the broker didn't report them.

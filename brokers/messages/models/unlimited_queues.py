@@ -16,10 +16,9 @@ class LimitProblem(models.TextChoices):
 
 
 class UnlimitedQueue(models.Model):
-    """A queue with a `no-delivery-limit-` policy: an operator policy, or a copy of its policy from 1.3 or earlier."""
+    """A queue with a `no-delivery-limit-` policy: an operator policy, or a copy of its own policy."""
 
-    # Without a constraint, the previous release can still delete a broker.
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     # The copied policy and its settings when the copy was last known to be current. Only such a copy is updated.

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import msgspec
 from cryptography.fernet import InvalidToken
-from django.db import transaction
 
 from brokers.jobs.models import Job, JobAttachment
-from brokers.messages.archive.space import update_settings
 from brokers.messages.errors import ReplayError
-from brokers.messages.models import Compaction, ReplayEdit
+from brokers.messages.models import ReplayEdit
 from brokers.messages.replay.spec import Edit, MessageSelection, Spec
 from brokers.registry.credentials import get_fernet
 
@@ -29,17 +27,6 @@ def save_attachment(job: Job, attachment: Attachment) -> None:
         JobAttachment.objects.create(job=job, data=data)
     else:
         ReplayEdit.objects.create(job=job, sealed=get_fernet().encrypt(data))
-
-
-def encrypt_plain_edits() -> int:
-    """Encrypt the edited messages that releases up to 1.1 stored, and return how many."""
-    rows = list(JobAttachment.objects.filter(job__params__is_edited=True))
-    for row in rows:
-        with transaction.atomic():
-            if JobAttachment.objects.filter(pk=row.pk).delete()[0]:
-                ReplayEdit.objects.create(job_id=row.pk, sealed=get_fernet().encrypt(bytes(row.data)))
-                update_settings(compaction=Compaction.DUE)
-    return len(rows)
 
 
 def load_attachment(job: Job, spec: Spec) -> Attachment:

@@ -45,8 +45,7 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     masked_key: str | None = None
     # For `own_queue` and `queue`: deliver the original routing key instead of the queue's name.
     keep_routing_key: bool = False
-    # For `queue` and `inbox`: the messages return to where they were, unchanged. Releases up to 1.1 can't parse a new
-    # `kind`.
+    # For `queue` and `inbox`: the messages return to where they were, unchanged.
     is_put_back: bool = False
 
     @property

@@ -15,7 +15,7 @@ from brokers.jobs.running_job import RunningJob
 
 
 class ReplayState(msgspec.Struct):
-    """The stored names are released, because a job can be resumed by another release."""
+    """A job's progress. A job resumes after an upgrade, so renaming a stored name needs a migration."""
 
     # What the first pass found. `total` is the number of messages that the replay covers, or None before that pass.
     total: int | None = None

@@ -65,7 +65,7 @@ def index_changed_archives() -> None:
 
 
 def verify_archive_scans() -> None:
-    """Catch the changes that earlier releases and restores don't record, and delete the scans of empty archives."""
+    """Catch the changes that a restore doesn't record, and delete the scans of empty archives."""
     empty = get_archive_scans().filter(groups=None, changes=F("indexed_changes"), limit_reason="")
     store.delete_scans(empty.filter(revision__lt=clock.now_ms() - store.KEPT_MS))
     places = {archive[:3] for archive in list_archives()}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 from functools import cached_property
-from itertools import pairwise
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -14,16 +13,14 @@ from numpy.typing import NDArray
 from brokers.messages.identity import DIGEST_SIZE
 from brokers.messages.models import Scan, ScanChunk, ScanGroup
 from brokers.messages.scans.archive_index.layout import ARCHIVE_RECORD, BlockRows, load_manifest
-from brokers.messages.scans.records import DIGEST, FORMAT_1_COLUMNS, RECORD, Removal, Segment, iter_spans
-from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, get_scan_id, iter_chunks, read_chunk
+from brokers.messages.scans.records import RECORD, Removal, Segment, iter_spans
+from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, iter_chunks, read_chunk
 
 K = TypeVar("K", bound=Hashable)
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 
 MAX_NAMES: Final = 1000
-# Marks a `Scan.removals_state` that belongs to `RecentRemovals`. Warren 1.0 stored a bit mask.
-REMOVALS_FORMAT: Final = "v2"
 
 
 class Route(msgspec.Struct, frozen=True, array_like=True):
@@ -91,8 +88,6 @@ class ScanIndex(msgspec.Struct, dict=True):
     revision: int = 0
     # The last scan ID at which a group or variant gained or lost messages that were already scanned, by key.
     regrouped: dict[str, int] = {}
-    # Only in an index that Warren 1.0 stored.
-    digests: bytes | None = None
 
     def __len__(self) -> int:
         return len(self.records)
@@ -217,9 +212,7 @@ def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
     if index.revision != scan.revision:
         raise ScanUnavailableError
     index.packed_routes = index.packed_routes.copy()
-    if index.digests is not None:
-        _convert_format_1(scan, index, index.digests)
-    if with_recent_removals and scan.removed and scan.removals_state.startswith(REMOVALS_FORMAT):
+    if with_recent_removals and scan.removed and scan.removals_state:
         recent = decrypt_value(scan, scan.removed, RecentRemovals)
         index.records["removal"], index.removals = np.frombuffer(recent.numbers, "<u4"), recent.removals
     return index
@@ -255,22 +248,6 @@ def _join_blocks(scan: Scan) -> ArchiveIndex:
 def _translate_numbers(column: NDArray[Any], values: Iterable[K], numbers: dict[K, int]) -> None:
     """Make a column refer to `numbers`, which is extended as needed, instead of to positions in `values`."""
     column[:] = np.array([numbers.setdefault(value, len(numbers)) for value in values])[column]
-
-
-def _convert_format_1(scan: Scan, index: ScanIndex, digests: bytes) -> None:
-    """Convert an index of Warren 1.0, whose segments are numbered by the position of their first message."""
-    old = np.frombuffer(index.packed, np.dtype(FORMAT_1_COLUMNS))
-    index.packed, index.digests = bytearray(len(old) * RECORD.itemsize), None
-    records = index.records
-    for name, _ in FORMAT_1_COLUMNS:
-        records[name] = old[name]
-    records["digest"], records["position"] = np.frombuffer(digests, DIGEST), np.arange(1, len(old) + 1)
-    records["added"], records["origin"] = get_scan_id(scan), -1
-    chunks = scan.chunks.filter(kind=ScanChunk.Kind.MESSAGES, first__lte=len(old))
-    starts = sorted(chunks.values_list("first", flat=True))
-    index.segments = [Segment(first, end - first) for first, end in pairwise([*starts, len(old) + 1])]
-    index.variants = [[""] for _ in index.group_keys]
-    index.reads = {get_scan_id(scan): scan.scanned_ms or 0}
 
 
 def load_summary(scan: Scan, group: ScanGroup) -> GroupSummary:

@@ -21,7 +21,6 @@ from brokers.messages.replay.watch.results import classify_arrivals_in_scan
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.analysis import analyze_scan
 from brokers.messages.scans.archive import is_outdated, refresh_archive_scan
-from brokers.messages.scans.archive_index.changes import mark_archive_changed
 from brokers.messages.scans.draft import Draft, get_next_revision
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
@@ -119,10 +118,6 @@ def run_scan(running: RunningJob) -> None:
     broker = running.job.broker
     if broker is None:
         raise JobFailedError("The broker was removed.")
-    if "archive" in running.params:
-        # Warren 1.1 queued this job.
-        mark_archive_changed(broker.pk, running.params["vhost"], running.params["queue"])
-        return
     if "scan" in running.params:
         for outdated in broker.scans.filter(pk=running.params["scan"], is_ready=True, is_archive=False):
             with _stop_if_discarded(outdated, running):

@@ -13,16 +13,13 @@ from brokers.messages.identity import DIGEST_SIZE
 
 DIGEST: Final = np.dtype(f"V{DIGEST_SIZE}")
 # `group`, `route` and `token` are numbers in the index's lists. `failed_s` is 0 if the time is unknown.
-FORMAT_1_COLUMNS: Final = [
+COLUMNS: Final = [
     ("group", "<u2"),
     ("failed_s", "<i8"),
     ("size", "<u4"),
     ("route", "<u4"),
     ("token", "<u4"),
     ("replays", "<u2"),
-]
-COLUMNS: Final = [
-    *FORMAT_1_COLUMNS,
     ("variant", "u1"),  # a number in the group's list of variants
     ("is_cut", "?"),  # only part of the message is searchable
     ("content", "<u8"),  # a hash of the message ID and body, which usually survives a replay

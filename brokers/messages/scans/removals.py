@@ -25,7 +25,7 @@ from brokers.messages.replay.recovery import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.messages.scans.group_rows import COUNTED_FIELDS, update_group_counts
-from brokers.messages.scans.index import REMOVALS_FORMAT, DigestMatcher, RecentRemovals, ScanIndex, load_index
+from brokers.messages.scans.index import DigestMatcher, RecentRemovals, ScanIndex, load_index
 from brokers.messages.scans.records import Removal, RemovalKind
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.messages.scans.store import ScanUnavailableError, encrypt_value
@@ -96,7 +96,7 @@ def _compute_removals_fingerprint(scan: Scan) -> str:
     batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
     state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
     state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
-    return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
+    return blake2b(repr(state).encode(), digest_size=15).hexdigest()
 
 
 def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:

@@ -36,8 +36,7 @@ class SegmentWriter:
         self.segments: list[Segment] = []
         self.stored_bytes = 0
         self._scan = scan
-        # Warren 1.0 used numbers up to the message count.
-        self._number = max(scan.count, scan.chunks.aggregate(last=Max("first", default=0))["last"])
+        self._number = scan.chunks.aggregate(last=Max("first", default=0))["last"]
         self._pending: list[StoredMessage] = []
         self._pending_bytes = 0
 

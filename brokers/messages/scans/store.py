@@ -98,7 +98,7 @@ def find_latest_scan(broker_id: int, vhost: str, queue: str, *, is_archive: bool
 
 
 def get_scan_id(scan: Scan) -> int:
-    """Return the ID that URLs and the API use. It changes with each rescan. Warren 1.0 used the primary key."""
+    """Return the ID that URLs and the API use. It changes with each rescan."""
     return scan.revision or scan.pk
 
 

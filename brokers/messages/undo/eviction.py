@@ -156,6 +156,7 @@ def _get_copies_of_sent_messages() -> QuerySet[ArchiveSegment]:
 
 @transaction.atomic
 def _drop_segments(job_id: int, ids: list[int]) -> None:
-    if count := segments.delete_segments(ArchiveSegment.objects.filter(pk__in=ids)):
+    count = segments.delete_segments(ArchiveSegment.objects.filter(pk__in=ids))
+    if count and Job.objects.filter(pk=job_id).exists():
         DroppedCopies.objects.get_or_create(job_id=job_id)
         DroppedCopies.objects.filter(job=job_id).update(count=F("count") + count)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from brokers.messages.archive import segments
-from brokers.messages.archive.notes import Doubt, read_doubt
+from brokers.messages.archive.notes import Doubt
 from brokers.messages.batching import split_into_batches
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchiveSegment, Place
@@ -27,7 +27,7 @@ def iter_source_messages(job_id: int, *, ignores_doubts: bool = False) -> Iterat
     for line in ledger.iter_logged_messages(job_id, {ledger.MessageOutcome.DELETED, ledger.MessageOutcome.SENT}):
         if line.entry.ttl_ms is not None:
             ttls_ms[line.entry.digest] = line.entry.ttl_ms
-        if not ignores_doubts and (doubt := read_doubt(line.entry.doubt, line.entry.note)):
+        if not ignores_doubts and (doubt := Doubt(line.entry.doubt)):
             doubts[line.entry.digest].append(doubt)
     for slot, message in iter_undo_copies(job_id):
         digest = hash_message(message)

@@ -58,7 +58,7 @@ def compact_snapshots_in_time_window(broker_id: int, log: CompactableSnapshots, 
     Raises `WindowConflictError` if another process did so first.
     """
     rows = [row for row in log.rows if start_ms <= row.at_ms < end_ms]
-    # Earlier versions could store two snapshots with the same time. The later one is used, and both are deleted.
+    # Two snapshots can have the same time. The later one is used, and both are deleted.
     unique = list({row.at_ms: row for row in rows}.values())
     payloads = _load_payloads(unique)
     new = [block for kind in Kind for block in _build_blocks(kind, payloads, len(unique))]

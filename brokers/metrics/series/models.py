@@ -39,8 +39,7 @@ class Span(models.Model):
     This row stores the sample times, and the related `Block` rows store the metric values. All of them are written
     together in one transaction.
 
-    `end_ms` is exclusive. Windows vary in length, because some are merged and some were written by earlier versions of
-    Warren.
+    `end_ms` is exclusive. Windows vary in length, because some are merged.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="spans")
@@ -49,8 +48,6 @@ class Span(models.Model):
     end_ms = models.BigIntegerField()
     # The sample times, encoded by `encode_sample_times`.
     ticks = models.BinaryField()
-    # Unused. Earlier versions marked rollups that needed rewriting.
-    stale = models.BooleanField(default=False)
     # The number of samples, the number of known values in all blocks, and the size including row and index overhead.
     samples = models.PositiveIntegerField()
     known = models.BigIntegerField()

@@ -29,9 +29,8 @@ def create_channel(
     """
     if kind not in KINDS:
         raise FormError({"kind": f"Enter one of {', '.join(KINDS)}."})
-    return _save_channel(
-        Channel(kind=kind, problems=has_problem_notifications()), {"name": name, **columns}, settings, by_whom
-    )
+    channel = Channel(kind=kind, fallback=not Channel.objects.exists(), problems=has_problem_notifications())
+    return _save_channel(channel, {"name": name, **columns}, settings, by_whom)
 
 
 def update_channel(
@@ -187,7 +186,7 @@ def _save_channel(
         problems |= wrong
         channel.sealed = get_fernet().encrypt(msgspec.json.encode(entered))
         # Earlier failures don't apply to the new settings.
-        channel.last_error, channel.failing_since_ms, channel.failure_told_ms = "", None, None
+        channel.last_error, channel.failing_since_ms = "", None
     if problems:
         raise FormError(problems)
     channel.changed_ms, channel.changed_by = clock.now_ms(), by_whom[:150]

@@ -104,7 +104,7 @@ class Audience:
 
     @cached_property
     def _problem_router(self) -> ProblemRouter:
-        return ProblemRouter(self._channels, self.owners.teams.values())
+        return ProblemRouter(self._channels)
 
     @cached_property
     def _growing_queues(self) -> Container[tuple[str, str]]:

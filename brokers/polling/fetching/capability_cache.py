@@ -93,7 +93,7 @@ def decode_capabilities(stored: bytes | memoryview) -> CachedCapabilities | None
         cached = msgspec.json.decode(bytes(stored), type=CachedCapabilities) if stored else None
     except msgspec.MsgspecError:
         return None
-    # Entries written by older versions have no URLs and are unusable.
+    # An entry without URLs is unusable.
     return cached if cached is not None and cached.located_ms and cached.entered else None
 
 
@@ -117,7 +117,7 @@ def is_prometheus_discovery_due(cached: CachedCapabilities, failures: int, now_m
 
     `failures` is the number of consecutive failed polls.
     """
-    unverified = bool(cached.prometheus) and not cached.verified_ms  # cached by an older version
+    unverified = bool(cached.prometheus) and not cached.verified_ms
     return bool(failures) or unverified or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 

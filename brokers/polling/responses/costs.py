@@ -39,7 +39,7 @@ class PollCosts(msgspec.Struct, frozen=True):
     # Number of objects of each kind in the snapshot.
     rows: dict[str, int] = {}
     complete: bool = True
-    # The broker's `revision` during the poll. Warren 1.1 and earlier didn't store it.
+    # The broker's `revision` during the poll.
     broker_revision: int | None = None
 
     @property

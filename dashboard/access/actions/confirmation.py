@@ -106,8 +106,7 @@ def run(running: RunningJob) -> None:
     The job stops if it would delete more messages than were confirmed.
     """
     plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
-    # Jobs of earlier versions have no allowance.
-    allowance = Allowance.from_json(running.params.get("allowance", {"unlimited": True}))
+    allowance = Allowance.from_json(running.params["allowance"])
     saved_spare = allowance.spare
 
     def save_allowance() -> None:

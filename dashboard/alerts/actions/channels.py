@@ -73,7 +73,7 @@ def enable_problem_notifications(actor: Actor) -> None:
 
     A channel that only serves rules with a limited scope is left out, unless nobody else would be notified.
     """
-    unlimited, limited = Q(broker="", vhost="", object=""), set[str]()
+    unlimited, limited = Q(broker="", vhost="", stored_selection={}), set[str]()
     limited.update(*Rule.objects.exclude(unlimited).values_list("notify", flat=True))
     limited.difference_update(*Rule.objects.filter(unlimited).values_list("notify", flat=True))
     limited.difference_update(*([*team.notify, *team.escalate_to] for team in Team.objects.all()))

@@ -172,7 +172,7 @@ class NewChannel(StrictSchema):
     kind: str = Field(max_length=20, json_schema_extra={"enum": list(KINDS)})
     settings: dict[str, Any]
     enabled: bool = True
-    fallback: bool = False
+    fallback: bool | None = Field(None, description="Defaults to true for the first channel.")
     problems: bool | None = Field(None, description="Defaults to true, unless it is false for all existing channels.")
     message_text: bool = False
     least: RuleSeverity = Severity.NOTICE

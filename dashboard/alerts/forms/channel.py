@@ -44,7 +44,7 @@ class ChannelForm(Form):
     fallback = fields.Checkbox(
         "Use as a fallback channel",
         "Gets the problems that have no team or rule channel, and Warren’s own. If no fallback channel works, Warren’s "
-        "critical problems go to the teams’ channels.",
+        "critical problems go to all channels.",
     )
     enabled = fields.Checkbox("Enabled")
 
@@ -73,8 +73,6 @@ class ChannelForm(Form):
         data, settings = self.cleaned_data, self._get_settings()
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or Severity.NOTICE
-        if self.channel is None:
-            columns["explicit_routing"] = True
         try:
             self.channel = acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:

@@ -98,7 +98,7 @@ def generate_rule_name(draft: Rule, stored: Rule | None) -> str:
     """
     condition = describe_condition(draft)
     name = f"{condition[:1].upper()}{condition[1:]}"
-    others = Rule.objects.exclude(object=draft.object, vhost=draft.vhost, broker=draft.broker)
+    others = Rule.objects.exclude(stored_selection=draft.stored_selection, vhost=draft.vhost, broker=draft.broker)
     others = others.exclude(pk=stored.pk if stored and stored.pk else 0)
     selection = draft.selection
     selected = "".join(selection.include) if selection.is_one_pattern else selection.describe(f"{draft.kind}s")

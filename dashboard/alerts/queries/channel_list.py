@@ -13,7 +13,6 @@ from brokers.core.text import formats
 from brokers.notifications.channels.kinds import KINDS
 from brokers.notifications.channels.services import describe_channel_destination
 from brokers.teams.models import Team
-from brokers.teams.routing import list_general_channels
 
 # The color of a state is named after its icon, except for these.
 _TONES = {"paused": "idle", "queued": "idle"}
@@ -30,7 +29,6 @@ class ChannelRow:
     says: str
     waiting: int
     # Also true for a channel that stands in for a missing fallback channel.
-    is_fallback: bool
     is_unused: bool
 
     @property
@@ -44,13 +42,11 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
     due = Notification.objects.filter(outcome=Notification.Outcome.DUE).order_by().values_list("channel_id")
     waiting = dict(due.annotate(number=Count("pk")))
     channels = list(Channel.objects.order_by("name"))
-    general = list_general_channels([channel for channel in channels if channel.enabled])
     users = chain(*(model.objects.values_list("notify", "escalate_to") for model in (Team, Rule)))
     selected = {name for notify, escalate_to in users for name in (*notify, *escalate_to)}
     rows = []
     for channel in channels:
         icon, says = _describe_state(channel, zone, now_ms)
-        is_fallback = channel.fallback or channel in general
         rows.append(
             ChannelRow(
                 channel=channel,
@@ -59,8 +55,7 @@ def list_channel_rows(zone: dt.tzinfo, now_ms: int) -> list[ChannelRow]:
                 icon=icon,
                 says=says,
                 waiting=waiting.get(channel.pk, 0),
-                is_fallback=is_fallback,
-                is_unused=not is_fallback and channel.name not in selected,
+                is_unused=not channel.fallback and channel.name not in selected,
             )
         )
     return sorted(rows, key=lambda row: not row.channel.last_error)

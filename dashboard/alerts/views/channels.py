@@ -33,7 +33,7 @@ def channels_page(request: HttpRequest) -> HttpResponse:
     rows = list_channel_rows(timezone.get_current_timezone(), clock.now_ms())
     context = {
         "channels": rows,
-        "has_fallback": any(row.is_fallback and row.channel.enabled for row in rows),
+        "has_fallback": any(row.channel.fallback and row.channel.enabled for row in rows),
         "may_change": rights.is_global_admin,
     }
     return render(request, "alerts/channels.html", context)

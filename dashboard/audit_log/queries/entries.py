@@ -53,7 +53,7 @@ def build_visible_audit_entries(rights: Rights, entries: Sequence[AuditEntry]) -
 
     The entries must have been annotated by `audit_queries.annotate_with_job_undo_and_replay`.
     """
-    reversible = {entry.pk for entry in entries if getattr(entry, "has_undo", False) or entry.intent.get("undo")}
+    reversible = {entry.pk for entry in entries if getattr(entry, "has_undo", False)}
     undone = audit_queries.find_undone_entry_ids(reversible)
     described = []
     for entry in entries:

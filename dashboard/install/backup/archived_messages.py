@@ -23,9 +23,8 @@ from django.db.models.functions import Concat, Trim
 
 from brokers.messages.archive import segments
 from brokers.messages.archive.contents import ERASED, erase_messages
-from brokers.messages.archive.conversion import get_unconverted_rows
 from brokers.messages.archive.damage import find_damage
-from brokers.messages.archive.notes import ArchiveNote, Doubt, read_doubt
+from brokers.messages.archive.notes import ArchiveNote, Doubt
 from brokers.messages.archive.space import load_settings, update_settings
 from brokers.messages.archive.storage import get_messages_with_content, get_stored_messages
 from brokers.messages.errors import ArchiveUnreadableError
@@ -34,7 +33,6 @@ from brokers.messages.models import (
     ArchivedMessage,
     ArchiveKey,
     ArchiveSegment,
-    Compaction,
     Place,
     ReplayEdit,
     Scan,
@@ -95,8 +93,7 @@ class ArchiveMerge:
             list(self._brokers.values()), list(Broker.objects.using(source))
         )
         self._settings = load_settings()
-        self._had_messages = ArchiveSegment.objects.exists() or get_messages_with_content().exists()
-        self._had_plain_text = self._settings.compaction != Compaction.DONE or get_unconverted_rows().exists()
+        self._had_messages = ArchiveSegment.objects.exists()
         is_damaged = not {ArchivedMessage, ArchiveKey, ArchiveSegment}.isdisjoint(lost)
         self._undo = UndoMerge(source, is_damaged=is_damaged)
         # IDs in the current database.
@@ -147,8 +144,8 @@ class ArchiveMerge:
         Messages that were still in the archive, unchanged, just before the restore are skipped, because they can't have
         been sent. Return the number of flagged messages.
         """
-        stored = get_stored_messages().values_list("pk", "doubt", "note").iterator()
-        unconfirmed = {pk: read_doubt(doubt, note) for pk, doubt, note in stored if pk not in self._unsent}
+        stored = get_stored_messages().values_list("pk", "doubt").iterator()
+        unconfirmed = {pk: Doubt(doubt) for pk, doubt in stored if pk not in self._unsent}
         marked = Trim(Concat("note", Value(f" {Doubt.RESTORED.label}"), output_field=TextField()))
         for rows in _iter_batches([pk for pk, doubt in unconfirmed.items() if doubt is not Doubt.RESTORED]):
             rows.update(note=marked, doubt=Doubt.RESTORED)
@@ -181,9 +178,6 @@ class ArchiveMerge:
             # A restored index may know a kept message's ID as another message.
             kept = ArchivedMessage.objects.filter(pk__gte=self._kept[0] + offset)
             reset_archive_indexes(kept.values_list("broker_id", "vhost", "queue").distinct())
-        if self._had_plain_text:
-            # The text is still in the unused parts of the database's files.
-            update_settings(compaction=Compaction.DUE)
         if not self._settings.is_undo_enabled:
             # Otherwise, a backup from before that choice would make Warren store message bodies again.
             update_settings(is_undo_enabled=False)
@@ -297,8 +291,8 @@ def _iter_rows(messages: QuerySet[ArchivedMessage], broker_ids: Mapping[int, int
 
 
 @lru_cache(maxsize=100)
-def _build_note(text: str, doubt: str | None) -> ArchiveNote:
-    return ArchiveNote(text, read_doubt(doubt, text))
+def _build_note(text: str, doubt: str) -> ArchiveNote:
+    return ArchiveNote(text, Doubt(doubt))
 
 
 def _iter_batches(ids: list[int]) -> Iterator[QuerySet[ArchivedMessage]]:

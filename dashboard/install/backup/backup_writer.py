@@ -18,13 +18,9 @@ from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.recorder import MigrationRecorder
 
-from brokers.messages.archive.conversion import convert_everything, convert_next_batch
 from brokers.messages.archive.damage import find_damage
-from brokers.messages.archive.space import update_settings
-from brokers.messages.models import ArchivedMessage, ArchiveSegment, Compaction
-from dashboard.core.config.keys.fingerprints import list_own_fingerprints
+from brokers.messages.models import ArchiveSegment
 from dashboard.core.config.keys.registry import KeyUsage, read_key_usage
-from dashboard.core.config.keys.required import load_required_keys
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import (
@@ -33,9 +29,8 @@ from dashboard.install.backup.databases import (
     build_writable_sqlite_settings,
     describe_database,
     open_temporary_connection,
-    switch_default_database,
 )
-from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
+from dashboard.install.schema import list_unknown_migrations
 
 _ALIAS = "backup"
 
@@ -46,7 +41,6 @@ class BackupOutcome:
 
     counts: dict[str, int]
     usage: KeyUsage
-    has_plain_messages: bool
     # The message count of each damaged segment, by ID.
     damage: dict[int, int]
     # Where the earlier backups without this damage are.
@@ -157,21 +151,10 @@ def _copy_database_to_file(part: Path) -> BackupOutcome:
             counts = rows.copy_tables(rows.select_models_to_back_up(models), DEFAULT_DB_ALIAS, _ALIAS)
         usage = read_key_usage(_ALIAS)
         _verify_row_counts(counts, target)
-        # A backup from before an upgrade must stay readable for the older release.
-        is_current = not list_unapplied_migrations(_ALIAS)
-    # A command that runs with another installation's key must not encrypt anything.
-    if is_current and not usage.unreadable and list_own_fingerprints()[0] in usage.keys | load_required_keys():
-        usage = _encrypt_old_messages(part) or usage
     contents.finalize_backup(part, sorted(usage.keys))
     written = contents.verify_backup(part).tables
     damage = _find_damage_in_file(part)
-    return BackupOutcome({name: written[name].rows for name in counts}, usage, _has_plain_messages(part), damage)
-
-
-def _has_plain_messages(part: Path) -> bool:
-    with open_temporary_connection(_ALIAS, build_read_only_sqlite_settings(part)) as file:
-        has_archive = "letters_inboxletter" in file.introspection.table_names()
-        return has_archive and ArchivedMessage.objects.using(_ALIAS).exclude(plain_body=b"").exists()
+    return BackupOutcome({name: written[name].rows for name in counts}, usage, damage)
 
 
 def _verify_row_counts(counts: dict[str, int], target: BaseDatabaseWrapper) -> None:
@@ -180,16 +163,3 @@ def _verify_row_counts(counts: dict[str, int], target: BaseDatabaseWrapper) -> N
             cursor.execute(f'SELECT count(*) FROM "{name}"')  # noqa: S608 - names of our own
             if cursor.fetchone()[0] != count:
                 raise BackupError(f"The backup was not written: the file lacks rows of {name}. Check the disk.")
-
-
-def _encrypt_old_messages(part: Path) -> KeyUsage | None:
-    """Encrypt what the database still has in an older release's format. If there was any, return the keys in use."""
-    with switch_default_database(build_writable_sqlite_settings(part)):
-        if not convert_next_batch(is_in_use=False):
-            return None
-        convert_everything()
-        update_settings(compaction=Compaction.DONE)
-        with connections[DEFAULT_DB_ALIAS].cursor() as cursor:
-            # Unused parts of the file would still hold the text.
-            cursor.execute("VACUUM")
-        return read_key_usage()

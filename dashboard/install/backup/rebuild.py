@@ -18,6 +18,7 @@ from typing import Any
 from allauth.mfa.models import Authenticator
 from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connection, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import SET_NULL, Sum
 
@@ -50,8 +51,8 @@ from dashboard.install.backup.databases import (
 )
 from dashboard.install.backup.models import RolledBackAccess
 from dashboard.install.empty_database import create_schema
-from dashboard.install.rollback_guard import drop_rollback_guard
 from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
+from dashboard.install.upgrade import apply_migrations
 
 _ALIAS = "salvage"
 # These only describe the stored messages, so losing them needs no flag.
@@ -103,7 +104,6 @@ def rebuild_database(*, ignore_damage: bool) -> Iterator[Rebuild]:
             salvaged = _salvage_tables(part, ignore_damage=ignore_damage)
             with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)), transaction.atomic():
                 old_schema = _set_aside_unknown_tables()
-                drop_rollback_guard()
                 _drop_tables()
                 create_schema(connections[DEFAULT_DB_ALIAS])
                 rows.copy_tables(_SALVAGED, _ALIAS, DEFAULT_DB_ALIAS)
@@ -131,9 +131,12 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
     """Copy the readable tables to a new SQLite file, and return what is lost with the others."""
     lost, reason = [], ""
     with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)) as target:
-        create_schema(target)
+        stored = _create_stored_tables(target)
         target.disable_constraint_checking()
-        for model, stored_model in _match_stored_models().items():
+        for model in _SALVAGED:
+            # An older database lacks some tables without any damage.
+            if (stored_model := stored.get(model._meta.db_table)) is None:
+                continue
             try:
                 with transaction.atomic(using=_ALIAS):
                     rows.copy_tables([stored_model], DEFAULT_DB_ALIAS, _ALIAS)
@@ -141,7 +144,9 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
                 if model not in _OPTIONAL:
                     lost.append(model)
                     reason = reason or str(error).partition("\n")[0]
-            _remove_dangling_references(model)
+            _remove_dangling_references(stored_model)
+        if list_unapplied_migrations(_ALIAS):
+            apply_migrations(target)
         ArchiveSegment.objects.using(_ALIAS).filter(job_id=None, messages=None).delete()
         lost_messages = max(0, _count_stored_messages(DEFAULT_DB_ALIAS) - _count_stored_messages(_ALIAS)) if lost else 0
     if Broker in lost and ArchivedMessage not in lost:
@@ -155,17 +160,21 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
     return Rebuild(lost, lost_messages)
 
 
-def _match_stored_models() -> dict[Any, Any]:
-    """Return the model to read each table with. An older database lacks some tables and columns without any damage."""
+def _create_stored_tables(target: BaseDatabaseWrapper) -> dict[str, Any]:
+    """Give `target` the database's schema, or this version's if that is unknown. Return the models by table."""
     try:
-        stored = {model._meta.db_table: model for model in rows.get_models_from_applied_migrations(connection)}
+        models = rows.get_models_from_applied_migrations(connection)
+        applied = MigrationRecorder(connection).applied_migrations()
     except DatabaseError as error:
         if not is_corruption(error):
             raise
-        stored = {}
-    if not stored:
-        return {model: model for model in _SALVAGED}
-    return {model: stored[model._meta.db_table] for model in _SALVAGED if model._meta.db_table in stored}
+        models = []
+    if models and list_unapplied_migrations():
+        rows.create_tables(models, target, applied)
+    else:
+        create_schema(target)
+        models = list(_SALVAGED)
+    return {model._meta.db_table: model for model in models}
 
 
 def _count_stored_messages(using: str) -> int:

@@ -16,7 +16,6 @@ from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import BinaryField, Field, Model
 
 from brokers.core.nul_characters import replace_nul_characters
-from brokers.messages.archive.place_field import select_stored_value
 from brokers.messages.content.models import MaskingRule
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import get_backup_app_labels
@@ -118,7 +117,7 @@ def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> i
     fields: Sequence[Field[Any, Any]] = model._meta.concrete_fields
     at_once = _LONG_ROWS if any(isinstance(field, BinaryField) for field in fields) else _ROWS
     # Without ordering, SQLite reads the table directly instead of an index.
-    rows = model._base_manager.using(source).order_by().values_list(*map(select_stored_value, fields))
+    rows = model._base_manager.using(source).order_by().values_list(*(field.attname for field in fields))
     return _insert_batches(model, fields, split_into_batches(rows.iterator(chunk_size=at_once), at_once), goal)
 
 

@@ -31,7 +31,6 @@ def check_background_processes(patience_s: float = PATIENCE_S) -> Iterator[Findi
     ours = Job.objects.filter(pk__in=[watched.pk, queued.pk])
 
     def has_worker_responded() -> bool:
-        # A worker of an earlier release deletes the row instead of filling it in.
         return not ours.filter(pk=watched.pk, progress={}).exists()
 
     def is_job_done() -> bool:

@@ -36,9 +36,6 @@ def find_differing_settings(reported: Mapping[str, str]) -> list[str]:
 
     `reported` holds the hashes of the other process's settings.
     """
-    if not reported:
-        # Earlier releases don't report their settings.
-        return ["the Warren version"]
     different = [name for name, digest in compute_setting_digests().items() if reported.get(name, digest) != digest]
     # The digests depend on the key, so nothing else can be compared if the key differs.
     return [KEYS] if KEYS in different else different

@@ -36,8 +36,6 @@ class Command(WarrenCommand):
             if done.damage:
                 self._open_problems(done)
                 raise CommandError(_describe_damage(done))
-        if done.has_plain_messages:
-            self.write_note_to_stderr("Warning: some messages from before the upgrade are not encrypted in this file.")
         if done.usage.unreadable:
             note = f"Warning: restoring needs a key that is not in the key list. {done.usage.describe_unreadable()}"
         elif done.usage.keys:

@@ -62,7 +62,7 @@ def load_rule(broker: Broker, vhost: str, selection: NameSelection) -> AutoScanR
     include = () if selection.include == ("*",) else tuple(sorted(selection.include))
     rule = AutoScanRule(broker=broker, vhost=vhost or "*")
     rule.selection = NameSelection(include, () if selection.only_name else tuple(sorted(selection.exclude)))
-    rule = broker.auto_scan_rules.filter(vhost=rule.vhost, queue=rule.queue).first() or rule
+    rule = broker.auto_scan_rules.filter(vhost=rule.vhost, stored_selection=rule.stored_selection).first() or rule
     if rule.only_queue and is_collected(broker.pk, *rule.only_queue):
         # A caller that names no mode must not stop collecting.
         rule.mode = FollowMode.COLLECT
@@ -118,12 +118,12 @@ def save_rule(
     with _audit(actor, "auto_scan_rule.add", rule, **options) as done:
         checked = _check_queues(actor, rule, set(queues), allow_policy=allow_policy)
         stopped = [] if collects else _stop_collecting(actor, rule)
-        saved, is_new = AutoScanRule.objects.update_or_create(
-            options | {"stored_selection": rule.stored_selection},
-            broker=rule.broker,
-            vhost=rule.vhost,
-            queue=rule.queue,
-        )
+        with transaction.atomic():
+            # Two requests must not add the same rule. A unique index can't hold a long list of patterns.
+            Broker.objects.select_for_update(no_key=True).get(pk=rule.broker_id)
+            saved, is_new = AutoScanRule.objects.update_or_create(
+                options, broker=rule.broker, vhost=rule.vhost, stored_selection=rule.stored_selection
+            )
         rule.pk = saved.pk
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if rule.raise_delivery_counts:
@@ -202,8 +202,6 @@ def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview, *
         values = {"rule": rule, "limits": queue.limits, **due_now, **readers}
         initial = {**values, "ttl_ms": queue.ttl_ms, "confirmed_ms": clock.now_ms()}
         with transaction.atomic():
-            # 1.1 leaves the row behind when it deletes the rule.
-            CollectedQueue.objects.filter(**place).exclude(rule__in=broker.auto_scan_rules.all()).delete()
             CollectedQueue.objects.update_or_create(values, initial, **place)
             broker.auto_scan_queues.filter(**place).delete()
         done.detail = f"Confirmed, with {format_message_count(queue.ready)} in the queue."

@@ -55,9 +55,6 @@ class MessageStorage(Schema):
     unreadable_messages: int = Field(
         description="Stored messages that are damaged, or whose key is not in the key list."
     )
-    unencrypted_messages: int = Field(description="Messages from Warren 1.1 or earlier that are not encrypted yet.")
-    encryption_delay: str | None = Field(description="Why encrypting those messages has to wait.")
-    needs_compaction: bool = Field(description="Whether unused space in the database may hold unencrypted messages.")
 
 
 @router.get(
@@ -101,7 +98,4 @@ def _serialize_storage() -> MessageStorage:
         undo=MessageStorageUsage.from_orm(status.undo),
         expired_messages=status.settings.expired_count,
         unreadable_messages=status.unreadable + status.damaged,
-        unencrypted_messages=status.unencrypted,
-        encryption_delay=status.conversion_delay or None,
-        needs_compaction=status.needs_compaction,
     )

@@ -144,9 +144,7 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
     detail = "no delivery count" if count is None else f"delivery count {count}"
     end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Peeked at by", scan.by_whom or "Warren", detail)
     note = ""
-    if message.archive_id and (
-        row := ArchivedMessage.objects.defer("plain_body", "plain_properties").filter(pk=message.archive_id).first()
-    ):
+    if message.archive_id and (row := ArchivedMessage.objects.filter(pk=message.archive_id).first()):
         end = MessageEvent(
             datetime_from_ms(row.archived_ms), "ok", "ok", "Archived by", row.archived_by or "Warren", detail
         )

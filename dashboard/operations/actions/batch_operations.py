@@ -161,10 +161,6 @@ def run(running: RunningJob) -> None:
     params, job = running.params, running.job
     if job.broker is None or job.audit_id is None:
         raise JobFailedError("The broker was removed.")
-    if "allowance" not in params:
-        AuditedAction(job.audit_id).add_details(undo=running.progress.get("undo", []))
-        running.detail = "Stopped by a Warren upgrade. Select the remaining objects again."
-        return
     operation = OPERATIONS[params["operation"]]
     steps = [Step(operation.name, values) for values in params["every"]]
     report = OperationTotals(len(steps))

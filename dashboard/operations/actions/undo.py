@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from django.db import transaction
 from django.http import Http404
@@ -16,10 +15,8 @@ from brokers.core.units.plurals import format_count_with_noun, format_message_co
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import JobFailedError, RunningJob
-from brokers.rabbitmq.operations.calls import OperationCalls, compute_state_digest, validate_operation_input
-from brokers.rabbitmq.operations.documents import get_field_value
+from brokers.rabbitmq.operations.calls import OperationCalls, compute_state_digest
 from brokers.rabbitmq.operations.operation import (
-    FieldKind,
     Operation,
     Record,
     RequiredPermission,
@@ -31,7 +28,7 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.timeline.compare import describe_difference
 from brokers.timeline.state import POLICY_KINDS
-from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
+from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
 from dashboard.audit_log.queries import search as audit_queries
@@ -156,10 +153,6 @@ def _load_undoable_entry(actor: Actor, broker: Broker, entry_id: int) -> tuple[A
 
 
 def _load_undo_steps(entry: AuditEntry) -> list[UndoStep]:
-    if "undo" in entry.intent:
-        # Released versions stored the steps in the entry, as field values.
-        made = entry.outcome in {ActionOutcome.DONE, ActionOutcome.CANCELLED}
-        return [UndoStep(Step(step["operation"], step["values"])) for step in entry.intent["undo"] if made]
     try:
         return [undo_step for row in entry.steps.order_by("-position") for undo_step in decrypt_undo_steps(row)]
     except DecryptionError as error:
@@ -184,7 +177,7 @@ def _find_most_privileged_operation(steps: Sequence[Step]) -> Operation:
 
 def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> Preview:
     steps = [undo_step.step for undo_step in undo_steps]
-    _refuse_if_objects_changed(counter.calls, entry, undo_steps)
+    _refuse_if_objects_changed(counter.calls, undo_steps)
     later = _describe_side_effects_of_undo(counter.calls, steps)
     later += describe_default_queue_type_changes(counter.calls, steps)
     later += describe_revocations(counter.broker, steps)
@@ -222,9 +215,7 @@ def _describe_policy_changes(entry: AuditEntry) -> list[str]:
     ]
 
 
-def _refuse_if_objects_changed(calls: OperationCalls, entry: AuditEntry, undo_steps: Sequence[UndoStep]) -> None:
-    if "result" in entry.intent and entry.intent["result"] != _compute_legacy_settings_hash(calls, undo_steps):
-        raise ActionRefusedError(_CHANGED_SINCE.format("this object"))
+def _refuse_if_objects_changed(calls: OperationCalls, undo_steps: Sequence[UndoStep]) -> None:
     checked = set()
     for undo_step in undo_steps:
         step, operation = undo_step.step, OPERATIONS[undo_step.step.operation]
@@ -236,33 +227,6 @@ def _refuse_if_objects_changed(calls: OperationCalls, entry: AuditEntry, undo_st
         restored = compute_state_digest(operation, None if operation.is_delete else step.body or {})
         if calls.fetch_object_hash(step) not in {undo_step.left_as, restored}:
             raise ActionRefusedError(_CHANGED_SINCE.format(describe_changed_object(step.values)))
-
-
-def _compute_legacy_settings_hash(calls: OperationCalls, undo_steps: Sequence[UndoStep]) -> str:
-    """Hash the current settings of the objects that an undo would change.
-
-    The hash is computed as older Warren releases did, so that it can be compared with the hashes in old audit log
-    entries.
-    """
-    settings: list[Any] = []
-    for step in (undo_step.step for undo_step in undo_steps):
-        operation = OPERATIONS[step.operation]
-        if operation.kind in {"queue", "exchange", "binding", "replica"}:
-            continue
-        values = validate_operation_input(step)
-        record = calls.fetch_current_state(operation, values)
-        setter = OPERATIONS.get(operation.undo, operation) if operation.is_delete else operation
-        fields: dict[str, Any] = {}
-        for field in setter.fields if record else ():
-            value = (
-                values[field.name] if field.name in setter.path_field_names else get_field_value(field, record or {})
-            )
-            if isinstance(value, list) and field.kind in {FieldKind.TEXT, FieldKind.URIS}:
-                value = ",".join(map(str, value))
-            if value not in (None, "undefined"):
-                fields[field.name] = value
-        settings.append(record and fields)
-    return hashlib.sha256(json.dumps(redact_secrets(settings), sort_keys=True).encode()).hexdigest()
 
 
 def _describe_side_effects_of_undo(calls: OperationCalls, steps: Sequence[Step]) -> list[str]:

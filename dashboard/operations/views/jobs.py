@@ -48,7 +48,7 @@ def operation_job_page(request: HttpRequest, broker_id: int, job_id: int) -> Htt
         "total": job.params.get("total") or len(job.params["every"]),
         "tried": sum(job.counts.get(name, 0) for name in ("done", "gone", "failed")),
         "failed": job.progress.get("failed", []),
-        "undoable": allowed and not job.is_live and bool(job.progress.get("undo") or has_undo(job.audit_id or 0)),
+        "undoable": allowed and not job.is_live and has_undo(job.audit_id or 0),
         "may": allowed,
         "back": sanitize_local_path(request.GET.get("back", "")),
     }

@@ -10,11 +10,10 @@ from django.db import transaction
 
 from brokers.core import clock
 from brokers.detection.expectations.storage import replace_expectation
-from brokers.findings.codes import Code
 from brokers.findings.current import get_current_findings, invalidate_current_findings
 from brokers.findings.expected.levels import format_level
 from brokers.findings.expected.matching import Origin, build_expectation, can_recur
-from brokers.findings.expected.models import Expectation, NewestOnly
+from brokers.findings.expected.models import Expectation
 from brokers.findings.finding import Finding
 from brokers.problems.problem import Problem
 from brokers.registry.models import Broker
@@ -93,10 +92,6 @@ def mark_as_unexpected(actor: Actor, row: Expectation) -> None:
     with _audit(actor, "problem.unexpect", row.broker, row), transaction.atomic():
         if row.origin == Origin.TEAM:
             raise ActionRefusedError("A team file silences this problem. Remove the entry from that file.")
-        if row.code in {Code.LOSING_MESSAGES, Code.EXPIRING}:
-            queue = {"broker": row.broker, "vhost": row.vhost, "name": row.name}
-            NewestOnly.objects.filter(**queue).delete()
-            Expectation.objects.filter(origin=Origin.NEWEST_ONLY, **queue).delete()
         row.origin = Origin.REJECTED
         replace_expectation(row)
     clear_problem_count_cache()

@@ -30,7 +30,7 @@ from dashboard.problems.queries.filters import group_similar_problems
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.teams.queries.directory import VisibleTeams
 
-_LISTED = frozenset({Origin.USER, Origin.TEAM, Origin.NEWEST_ONLY})
+_LISTED = frozenset({Origin.USER, Origin.TEAM})
 _ABOUT_PACE = frozenset({Code.NO_CONSUMER, Code.STALLED, Code.FALLING_BEHIND, Code.STUCK_CONSUMER})
 
 

@@ -13,8 +13,6 @@ from brokers.findings.models import SystemProblem
 from brokers.notifications.due_check import get_reminder_cutoff_ms
 from brokers.notifications.message import deserialize_notification
 from brokers.notifications.outbox import enqueue_notification
-from brokers.teams.models import Team
-from brokers.teams.routing import list_general_channels
 from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels
 from dashboard.problems.system.disk import is_left_to_brokers
 from dashboard.problems.system.messages import build_firing_message, build_resolved_message
@@ -29,9 +27,9 @@ def get_notifications(problem: SystemProblem) -> QuerySet[Notification]:
 
 
 def list_working_channels(now_ms: int) -> tuple[list[Channel], list[Channel]]:
-    """Return the general channels that work, and all channels that work."""
+    """Return the fallback channels that work, and all channels that work."""
     working = [channel for channel in list_enabled_channels() if not is_channel_failing(channel, now_ms)]
-    return list_general_channels(working), working
+    return [channel for channel in working if channel.fallback], working
 
 
 def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
@@ -40,7 +38,7 @@ def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
     history = list(get_notifications(problem))
     latest = {row.channel_id: row for row in history}
     due = [channel for channel in channels if _is_due(problem, channel, latest.get(channel.pk), now_ms)]
-    if not due or was_reported_before_upgrade(problem, now_ms):
+    if not due:
         return
     first = deserialize_notification(history[0].message) if history else None
     for channel in due:
@@ -50,9 +48,6 @@ def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
         if channel.pk in latest and problem.kind != SystemProblem.Kind.CHANNEL:
             message = replace(message, incidents=deserialize_notification(latest[channel.pk].message).incidents)
         enqueue_notification(message, channel.pk, group=problem.notification_group)
-    if problem.kind == SystemProblem.Kind.CHANNEL:
-        # Otherwise the previous release would report the channel again during a rolling upgrade.
-        Channel.objects.filter(pk=problem.subject).update(failure_told_ms=now_ms)
 
 
 def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
@@ -69,27 +64,13 @@ def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
         enqueue_notification(message, channel_id, group=problem.notification_group)
 
 
-def was_reported_before_upgrade(problem: SystemProblem, now_ms: int) -> bool:
-    """Warren 1.1 reported a failing channel without recording a problem."""
-    if problem.kind != SystemProblem.Kind.CHANNEL or get_notifications(problem).exists():
-        return False
-    channel = Channel.objects.filter(pk=problem.subject, failure_told_ms__gte=problem.started_ms).first()
-    return channel is not None and not has_lost_alerts(channel.pk, channel.failure_told_ms or 0, now_ms)
-
-
 def choose_system_channels(
     kind: str, severity: str, general: list[Channel], working: list[Channel]
 ) -> Sequence[Channel]:
-    # These problems can cost a critical alert, so a team's channel is better than none.
+    # These problems can cost a critical alert, so any channel is better than none.
     if severity == Severity.CRITICAL or kind == SystemProblem.Kind.CHANNEL:
-        return general or _skip_rule_channels(working)
+        return general or working
     return [channel for channel in general if channel.least != Severity.CRITICAL]
-
-
-def _skip_rule_channels(channels: list[Channel]) -> list[Channel]:
-    """A channel that was added on a page only for alert rules gets nothing else."""
-    of_teams = {name for team in Team.objects.all() for name in (*team.notify, *team.escalate_to)}
-    return [one for one in channels if not one.explicit_routing or one.fallback or one.name in of_teams]
 
 
 def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | None, now_ms: int) -> bool:

@@ -85,7 +85,7 @@ def describe_backup(backup: BackupHealth) -> StatusLine:
             f"“{COMMAND} backup”, unless another tool backs up the database. Keep a copy of the encryption keys too."
         )
         if not backup.succeeded_ms:
-            return StatusLine(backup.name, "notice", "None recorded", f"Releases up to 1.1 recorded none. {advice}")
+            return StatusLine(backup.name, "notice", "None recorded", advice)
         return StatusLine(backup.name, "notice", f"No backup in {RECENT_DAYS} days", advice, backup.succeeded_ms)
     if backup.succeeded_ms:
         return StatusLine(backup.name, "ok", "OK", succeeded_ms=backup.succeeded_ms)

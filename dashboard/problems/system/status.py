@@ -16,7 +16,7 @@ from dashboard.accounts.models import ApiToken
 from dashboard.problems.system.backups import BackupHealth, list_backup_health
 from dashboard.problems.system.channels import FAILS_MS, is_channel_failing, list_enabled_channels
 from dashboard.problems.system.disk import DiskHealth, read_disk_health
-from dashboard.problems.system.notifications import get_notifications, was_reported_before_upgrade
+from dashboard.problems.system.notifications import get_notifications
 from dashboard.problems.system.self_check import select_active_problems
 from dashboard.problems.system.stalls import has_polled_recently, is_delivery_stalled
 from dashboard.problems.system.task_health import TaskHealth, list_task_health
@@ -129,6 +129,6 @@ class SystemStatus:
             # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
             return not self.channels or abs(self.now_ms - (since_ms or 0)) >= FAILS_MS + _REPORT_MS
         sent = get_notifications(problem).filter(match_unindexed("outcome", Notification.Outcome.SENT))
-        if problem.acknowledged_ms or sent.exists() or was_reported_before_upgrade(problem, self.now_ms):
+        if problem.acknowledged_ms or sent.exists():
             return False
         return not self.channels or abs(self.now_ms - problem.found_ms) >= _REPORT_MS

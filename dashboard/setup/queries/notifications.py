@@ -8,7 +8,6 @@ from django.urls import reverse
 from brokers.alerts.models import Channel
 from brokers.core.text import formats
 from brokers.notifications.text.public_url import build_notification_link
-from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
 from dashboard.problems.system.channels import list_enabled_channels
 from dashboard.setup.queries.check import Button, Check
@@ -20,7 +19,7 @@ def check_channels() -> list[Check]:
     if not channels:
         add = Button("Add channel", reverse("pages:alert_channel_new"))
         return [Check("Nobody is notified about problems.", buttons=(add,))]
-    general = ProblemRouter(channels, list(Team.objects.all())).catch_all
+    general = ProblemRouter(channels).catch_all
     if not general:
         text = "No channel receives the problems that Warren detects. Enable problem notifications."
         if any(channel.problems for channel in channels):

@@ -130,7 +130,7 @@ def remove_member_or_pattern(request: HttpRequest, team_id: int) -> HttpResponse
 
     def drop_member_or_pattern(stored: TeamDocument) -> TeamDocument:
         members = [name for name in stored.members or () if name != post.get("username")]
-        queues = [one for one in stored.queues if (one.broker, one.vhost, one.stored_name) != pattern]
+        queues = [one for one in stored.queues if (one.broker, one.vhost, one.name_key) != pattern]
         return stored.model_copy(update={"members": members, "queues": queues})
 
     try:

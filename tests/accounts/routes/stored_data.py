@@ -35,6 +35,7 @@ from brokers.messages.replay.recovery import ledger
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.models import BrokerEvent, PollState
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.operations.operation import Step
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
@@ -46,6 +47,7 @@ from dashboard.accounts.models import AuditEntry, Pin, Role, User
 from dashboard.accounts.sessions import list_active_sessions
 from dashboard.accounts.sso.models import GroupMapping
 from dashboard.accounts.tokens import create_token
+from dashboard.accounts.undo_log import UndoStep, encrypt_undo_steps
 from dashboard.connections.queries.reading import CONNECTED
 from dashboard.dashboards.models import Dashboard
 from dashboard.problems.expectation_forms import ExpectForm
@@ -228,10 +230,10 @@ def _store_jobs(broker: Broker) -> dict[str, Any]:
         name: Job.objects.create(kind=kind, broker=broker, title="classified", params=params, created_ms=now_ms()).pk
         for name, (kind, params) in jobs.items()
     }
-    intent = {"undo": [{"operation": "queue.declare", "values": values}]}
     entry = AuditEntry.objects.create(
-        who="ada", action="queue.delete", broker=broker, vhost=VHOST, subject=QUEUE, intent=intent, outcome="done"
+        who="ada", action="queue.delete", broker=broker, vhost=VHOST, subject=QUEUE, outcome="done"
     )
+    entry.steps.create(position=0, sealed_undo=encrypt_undo_steps([UndoStep(Step("queue.declare", values))]))
     return ids | {"load-tests": ids["load"], "audit": entry.pk}
 
 
@@ -291,8 +293,11 @@ def _store_members(broker: Broker, administrator: User) -> dict[str, Any]:
 def _store_settings(broker: Broker, url: str) -> dict[str, Any]:
     series = f"s=ready:queue:{broker.pk}:mine:orders&s=drop_rate:exchange:{broker.pk}:{VHOST}:{EXCHANGE}"
     panel = {"id": "1", "title": "", "author": None, "chart": f"{series}&top=3:ready:max:queue:{broker.pk}"}
-    rule = AutoScanRule.objects.create(broker=broker, vhost=VHOST, queue="classified-other", mode="collect")
-    collected = CollectedQueue.objects.create(broker=broker, rule=rule, vhost=VHOST, queue=rule.queue, shorter_ttl_ms=1)
+    queue = "classified-other"
+    rule = AutoScanRule.objects.create(
+        broker=broker, vhost=VHOST, stored_selection={"include": [queue]}, mode="collect"
+    )
+    collected = CollectedQueue.objects.create(broker=broker, rule=rule, vhost=VHOST, queue=queue, shorter_ttl_ms=1)
     decoding = DecodingRule.objects.create(match="queue", pattern="classified", format="cbor")
     return {
         "dashboards": Dashboard.objects.create(name="Wall", shared=True, stored_panels=[panel]).pk,

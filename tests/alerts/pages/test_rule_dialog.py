@@ -5,8 +5,6 @@ import pytest
 from brokers.alerts.models import Channel, Rule
 from brokers.metrics.series.metrics import Kind
 from brokers.notifications.channels.address_guard import parse_networks
-from brokers.teams.models import Team
-from brokers.teams.routing import list_general_channels
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.receivers import http_receiver
 from tests.alerts.rows import make_webhook
@@ -135,17 +133,17 @@ def test_queue_page_offers_no_dialog_to_a_viewer(shop):
 
 
 @pytest.mark.parametrize("is_from_form", [True, False])
-def test_only_a_channel_from_the_api_stands_in_for_a_missing_fallback(shop, admin, refusing_url, is_from_form):
-    make_webhook("billing-hook", refusing_url)
-    Team.objects.create(name="Billing", queues=[{"name": "pay"}], notify=["billing-hook"])
+@pytest.mark.parametrize("is_first", [True, False])
+def test_only_the_first_channel_is_a_fallback_by_default(shop, admin, refusing_url, is_from_form, is_first):
+    if not is_first:
+        make_webhook("billing-hook", refusing_url)
     if is_from_form:
-        channel = {"channel-kind": "webhook", "channel-name": "new", "channel-s-url": refusing_url}
-        open_dialog(admin, shop).press("Save", **channel)
+        form = Page.open(admin, "/settings/notifications/new", kind="webhook")
+        form.press("Save", name="new", **{"s-url": refusing_url})
     else:
         api = make_api_client(make_user("ada", Role.ADMINISTRATOR))
         api.call("POST", "/alerts/channels", {"name": "new", "kind": "webhook", "settings": {"url": refusing_url}})
-    general = list_general_channels(list(Channel.objects.all()))
-    assert [channel.name for channel in general] == ["billing-hook" if is_from_form else "new"]
+    assert Channel.objects.get(name="new").fallback == is_first
 
 
 def test_channel_list_warns_until_a_channel_from_the_form_is_the_fallback(admin, refusing_url):

@@ -73,7 +73,7 @@ def test_every_container_gives_the_same_rule(content):
     content = yaml.dump(content) if isinstance(content, dict) else content
     [result] = read_import_file(content if isinstance(content, bytes) else content.encode()).conversions
     [rule] = result.rules
-    assert (rule.name, rule.vhost, rule.object, rule.above) == ("InvoiceBacklog", "shop", "invoices*", 500)
+    assert (rule.name, rule.vhost, *rule.selection.include, rule.above) == ("InvoiceBacklog", "shop", "invoices*", 500)
     assert (rule.for_, rule.severity, result.differences) == (180_000, "critical", ())
 
 

@@ -16,7 +16,7 @@ from brokers.core.clock import now_ms
 from brokers.core.text.queue_links import build_queue_url
 from brokers.detection.analysis.snapshot import analyze_snapshot
 from brokers.findings.current import get_current_findings
-from brokers.findings.expected.models import NewestOnly
+from brokers.findings.expected.models import Expectation
 from brokers.messages.reading.queue_lock import lock_queue
 from brokers.metrics.derived_columns import PollInputs, add_derived_columns
 from brokers.metrics.lag.time_lag import LagSource
@@ -167,7 +167,8 @@ def test_severity_stays_critical_while_most_work_still_fails() -> None:
 def test_expiry_can_be_marked_as_intended() -> None:
     broker = poll(Workload(speed=1, ttl_s=20, target=""))
     assert list_warnings()[0].startswith("critical work: Losing expired messages")
-    NewestOnly.objects.create(broker=broker, vhost="v", name="work", who="maya", at_ms=0)
+    target = {"kind": "queue", "vhost": "v", "name": "work", "code": "expiring"}
+    Expectation.objects.create(broker=broker, origin="user", severity="critical", recurring=True, at_ms=0, **target)
     detect_problems(broker)
     assert not any("expir" in warning for warning in list_warnings())
 

@@ -175,7 +175,6 @@ def test_worker_takes_over_job_from_dead_worker(runs: Runs, worker: Worker) -> N
     Job.objects.update(
         state=JobState.RUNNING,
         claim="dead",
-        claim_count=9,
         claimed_until_ms=now_ms() + LEASE_MS,
         progress={"offset": 7},
     )
@@ -193,7 +192,7 @@ def test_job_stops_when_another_worker_claims_it(runs: Runs, worker: Worker) -> 
 
     def run(running: RunningJob) -> None:
         running.raise_if_stop_requested()
-        Job.objects.update(claim="other", claim_count=9)
+        Job.objects.update(claim="other")
         try:
             with running.transaction():
                 raise AssertionError("it has the job no more")
@@ -215,9 +214,7 @@ def test_job_fails_after_too_many_interruptions(runs: Runs, worker: Worker) -> N
     ran: list[int] = []
     runs(lambda running: ran.append(1))
     job = services.create_job("test", title="Replay")
-    Job.objects.update(
-        state=JobState.RUNNING, claim="dead", claim_count=9, claimed_until_ms=1, interruptions=MOST_INTERRUPTIONS
-    )
+    Job.objects.update(state=JobState.RUNNING, claim="dead", claimed_until_ms=1, interruptions=MOST_INTERRUPTIONS)
     worker.start_waiting_jobs()
     assert "was interrupted 6 times in a row" in wait_for(job, JobState.FAILED).detail
     assert ran == []

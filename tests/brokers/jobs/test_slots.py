@@ -1,8 +1,5 @@
 """Tests for which waiting jobs a worker starts."""
 
-import pytest
-
-from brokers.core import leases
 from brokers.jobs import kinds, services, slots
 from brokers.jobs.models import Job, JobState
 from tests.brokers.jobs.test_lifecycle import count_until_stopped, wait_for
@@ -36,12 +33,3 @@ def test_paced_jobs_free_their_slots_up_to_a_limit(runs, make_worker, monkeypatc
         wait_until(lambda: all(job.counts for job in Job.objects.all()), 20, "the job is paced")
     services.create_job("test", title="Too many")
     assert worker.start_waiting_jobs() == 0
-
-
-@pytest.mark.django_db
-def test_older_release_can_claim_only_its_own_jobs():
-    # SQLite drops the trigger if a later migration rebuilds the table.
-    newer = services.create_job("test", title="Newer")
-    older = Job.objects.create(kind="test", title="Older", created_ms=0)
-    assert leases.acquire_lease(Job.objects.filter(pk=newer.pk), 1000) is None
-    assert leases.acquire_lease(Job.objects.filter(pk=older.pk), 1000) is not None

@@ -6,5 +6,5 @@ from dashboard.celery import app
 def test_all_scheduled_tasks_are_registered():
     app.loader.import_default_modules()
     tasks = {entry["task"] for entry in app.conf.beat_schedule.values()}
-    assert "brokers.messages.tasks.tidy" in tasks
+    assert "brokers.messages.reading.queue_lock.release_abandoned_locks" in tasks
     assert tasks <= set(app.tasks)

@@ -6,7 +6,6 @@ import pytest
 
 from brokers.jobs import services as jobs
 from brokers.messages.archive import archiving
-from brokers.messages.archive.notes import Doubt, read_doubt
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.channel import Channel
@@ -102,17 +101,3 @@ def test_selected_messages_can_be_archived(broker, vhost):
     ]
     assert shop.bodies("dead") == [b"other"] * 3
     shop.close()
-
-
-def test_warnings_stored_by_earlier_releases_are_recognized():
-    note = "Perhaps a double: a replay was cut off after it had sent this letter, or one like it."
-    assert read_doubt(None, note) is Doubt.SENT
-    released = [doubt for doubt in Doubt if doubt is not Doubt.OTHER]
-    assert [read_doubt(None, f"At its limit. {doubt.label}") for doubt in released] == released
-    assert read_doubt(None, f"{note} {Doubt.RESTORED.label}") is Doubt.RESTORED
-
-
-def test_reason_code_decides_whatever_the_note_says():
-    assert read_doubt("", Doubt.SENT.label) is Doubt.NONE
-    assert read_doubt("from_a_later_release", "") is Doubt.OTHER
-    assert read_doubt("sent", "The exchange does not exist.") is Doubt.SENT

@@ -26,17 +26,10 @@ def test_matching_agrees_with_fnmatch(selection: NameSelection, other: str) -> N
         assert selection.matches_name(name) == (is_included and not is_excluded)
 
 
-@given(SELECTIONS, TEXT)
-def test_stored_selection_reads_back_and_an_older_release_selects_no_more(selection: NameSelection, name: str) -> None:
-    pattern, stored = selection.to_stored(200)
-    assert NameSelection.from_stored(pattern, stored) == selection
+@given(SELECTIONS)
+def test_stored_selection_reads_back(selection: NameSelection) -> None:
+    assert NameSelection.from_stored(selection.to_stored()) == selection
     assert NameSelection.from_fields(**selection.to_fields("pattern")) == selection
-    assert selection.matches_name(name) or not fnmatchcase(name, pattern or "*")
-
-
-def test_pattern_that_an_older_release_changed_wins() -> None:
-    _, stored = NameSelection(("a", "b")).to_stored(200)
-    assert NameSelection.from_stored("c,d", stored) == NameSelection(("c,d",))
 
 
 def test_lone_wildcard_is_described_as_all() -> None:

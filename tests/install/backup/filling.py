@@ -43,8 +43,6 @@ def fill_empty_tables(connection: Any, tables: list[Any], count: int) -> None:
                 }
                 if model._meta.label == "sso.GroupMapping":  # has a role or a team, never both
                     values |= {"role": "" if values["team"] else "viewer"}
-                if model._meta.label == "letters.ArchivedMessage":  # or a backup would encrypt it
-                    values |= {"properties_size": 0}
                 if model._meta.label == "letters.ArchiveSegment" and (cipher := find_cipher(values["key"].sealed_key)):
                     values |= {"sealed": seal(cipher, [])}  # or a backup would report damage
                 values |= _make_encrypted_values(model._meta.label)

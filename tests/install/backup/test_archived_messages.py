@@ -9,36 +9,24 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
+from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.notes import Doubt
-from brokers.messages.archive.storage import get_stored_messages
+from brokers.messages.archive.storage import get_stored_messages, insert_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.restore import move_to_postgresql, restore_backup_from_file
 from tests.install.backup.conftest import use_database
-from tests.support.messages.archive import read_body
+from tests.support.messages.archive import make_deliveries, read_body
 from tests.support.servers.postgres import Postgres
 
 pytestmark = pytest.mark.slow
 
 
 def archive(broker: Broker, *bodies: str) -> None:
-    ArchivedMessage.objects.bulk_create(
-        ArchivedMessage(
-            broker=broker,
-            vhost="shop",
-            queue="dead",
-            archived_ms=1,
-            plain_exchange=b"",
-            plain_routing_key=b"work",
-            plain_properties=b"\0\0",
-            plain_body=body.encode(),
-            size=len(body),
-            digest=body.encode(),
-        )
-        for body in bodies
-    )
+    deliveries = make_deliveries(body.encode() for body in bodies)
+    insert_messages(broker, "shop", "dead", deliveries, "ann")
 
 
 def list_archived() -> list[tuple[Any, ...]]:
@@ -55,7 +43,7 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
         broker = Broker.objects.create(name="prod", management_url="http://a")
         archive(broker, "sent", "untouched", "twin", "twin")
         write_backup_file(backup)
-        ArchivedMessage.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, plain_body=b"")
+        erase_messages(ArchivedMessage.objects.filter(pk__in=[1, 3]), Place.REPLAYED)
         archive(broker, "newer", "being sent")
         ArchivedMessage.objects.filter(pk=6).update(place=Place.LEAVING)
         Broker.objects.update(name="renamed")
@@ -115,7 +103,7 @@ def test_moving_the_database_keeps_archived_messages(empty: str, postgres: Postg
     with use_database(empty):
         archive(Broker.objects.create(name="prod"), "both", "sent here")
         move_to_postgresql(url, replace=False)
-        ArchivedMessage.objects.filter(pk=2).update(place=Place.REPLAYED, plain_body=b"")
+        erase_messages(ArchivedMessage.objects.filter(pk=2), Place.REPLAYED)
         archive(Broker.objects.get(), "only here")
     with use_database(url):
         archive(Broker.objects.get(), "only there")

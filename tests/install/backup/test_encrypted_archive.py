@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from dashboard.install.rollback_guard import create_rollback_guard
 from django.core.management import CommandError
 
 from brokers.core import clock
@@ -28,14 +29,12 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
 from dashboard.common.confirmations.contract import Consent
-from dashboard.install.rollback_guard import create_rollback_guard
 from dashboard.messages.actions.erase import erase_job_copies
 from dashboard.messages.actions.erase_message import MessageErasure
 from dashboard.messages.actions.storage import delete_expired_messages
-from tests.install.backup.commands import execute, make_key, run
+from tests.install.backup.commands import execute, run
 from tests.install.backup.conftest import on_both_engines, use_database
 from tests.install.backup.stored import read_stored, store, store_each_kind, store_undo
-from tests.install.backup.test_archived_messages import archive as store_unencrypted
 from tests.install.backup.test_rebuild import UPGRADE, overwrite_table
 from tests.support.builders import make_broker
 
@@ -225,27 +224,15 @@ def test_move_keeps_the_messages_and_keeps_collecting(shop, postgres) -> None:
 
 
 @on_both_engines
-def test_backup_has_no_message_text_even_before_the_conversion(shop, backup) -> None:
+def test_backup_has_no_message_text(shop, backup) -> None:
     store_each_kind(shop, "planted")
-    store_unencrypted(shop, "planted", "planted " * 2000)
     ArchivedMessage.objects.update(digest=b"digest")
     Job.objects.update(title="Replay")
     before = read_stored()
     run("backup", backup)
     assert b"planted" not in backup.read_bytes()
-    assert ArchivedMessage.objects.filter(segment=None).count() == 2, "1.1 may still need these rows"
     run("restore", backup, "--replace")
     assert read_stored() == before
-
-
-def test_backup_encrypts_nothing_with_a_stray_key(shop, backup, settings) -> None:
-    store_unencrypted(shop, "old")
-    keys = settings.WARREN_SECRET_KEYS
-    settings.WARREN_SECRET_KEYS = [make_key()]
-    assert "Warning: some messages from before the upgrade are not encrypted" in run("backup", backup)
-    settings.WARREN_SECRET_KEYS = keys
-    run("restore", backup, "--replace")
-    assert read_stored() == [("shop", "here", "old")]
 
 
 @pytest.mark.parametrize("table", ["letters_archivesegment", "letters_archivekey"])
@@ -270,8 +257,8 @@ def test_undo_copies_outlive_a_damaged_job_table(shop, backup) -> None:
 
 def test_damaged_database_with_an_older_schema_keeps_its_messages(shop, backup) -> None:
     run("backup", backup)
-    store_unencrypted(shop, "old")
-    run("migrate", "letters", "0026")
+    store(shop, "old")
+    run("migrate", "teams", "0006")
     overwrite_table("series_snapshot")
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "old")]

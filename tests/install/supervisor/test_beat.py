@@ -17,8 +17,8 @@ from brokers.registry import services
 from dashboard.beat import Scheduler, list_first_delays
 from dashboard.celery import app
 
-DISPATCH, TRACK = "brokers.collect.tasks.dispatch", "dashboard.problems.tasks.track"
-LOOK = "brokers.jobs.tasks.look"
+DISPATCH, TRACK = "brokers.polling.tasks.dispatch", "brokers.tasks.track"
+LOOK = "brokers.jobs.tasks.start_waiting_jobs"
 
 
 class RecordingScheduler(Scheduler):

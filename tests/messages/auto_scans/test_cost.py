@@ -23,7 +23,8 @@ def test_scans_stay_within_the_stated_budget(tmp_path, transactional_db, request
     memory = NodeMemory(site.server, node.folder)
     process, shares = psutil.Process(int(memory.fetch_node()["os_pid"])), []
     for kind, count in ("classic", 100), ("quorum", budget.MAX_QUORUM_MESSAGES), ("classic", budget.MAX_MESSAGES):
-        site.rule.queue = queue = f"{kind}.{count}.dlq"
+        queue = f"{kind}.{count}.dlq"
+        site.rule.stored_selection = {"include": [queue]}
         site.rule.save()
         site.declare(queue, count, kind)
         site.poll()

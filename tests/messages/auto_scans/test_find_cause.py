@@ -114,5 +114,5 @@ def test_ended_problem_links_to_its_dead_letters(site, problem_url, admin):
 def test_new_broker_is_followed_unless_declined(admin, refusing_url, answer):
     settings = {"management_url": refusing_url, "username": "warren", "password": "secret"}
     assert "was added" in Page.open(admin, "/settings/brokers/add").press("Add broker", **settings, **answer).text
-    rules = AutoScanRule.objects.values_list("vhost", "queue", "mode", "raise_delivery_counts")
-    assert list(rules) == ([] if answer else [("*", "*", "scan", False)])
+    rules = AutoScanRule.objects.values_list("vhost", "stored_selection", "mode", "raise_delivery_counts")
+    assert list(rules) == ([] if answer else [("*", {}, "scan", False)])

@@ -253,18 +253,6 @@ def test_own_acks_that_are_counted_after_a_clock_jump_do_not_stop_collecting(sit
     assert offer(site, 5) == 0
 
 
-def test_collecting_waits_for_a_connection_of_release_1_2(site):
-    start(site)
-    parameters = pika.URLParameters(site.server.amqp)
-    parameters.virtual_host = site.vhost
-    parameters.client_properties = {"connection_name": "Warren: collecting"}
-    with pika.BlockingConnection(parameters):
-        wait_for_collectors(site, 1)
-        assert offer(site, 1) == 1
-    wait_for_collectors(site, 0)
-    assert offer(site, 1) == 0
-
-
 @pytest.mark.parametrize("statistics", [True, False])
 def test_the_recommended_users_collect_and_find_a_shovel(transactional_db, tmp_path, refusing_url, statistics):
     config = {} if statistics else {"management_agent.disable_metrics_collector": "true"}

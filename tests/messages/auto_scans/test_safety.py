@@ -92,7 +92,7 @@ def test_a_new_consumer_blocks_the_scan_and_the_previous_scan_stays(broker, site
 def test_delivery_counts_rise_only_after_an_opt_in_and_rarely_while_unchanged(broker, site: Site):
     counts = broker.release < (4, 3)
     site.broker.auto_scan_rules.update(raise_delivery_counts=False)
-    site.broker.auto_scan_rules.create(queue="other", raise_delivery_counts=True)
+    site.broker.auto_scan_rules.create(stored_selection={"include": ["other"]}, raise_delivery_counts=True)
     site.declare("a.dlq", 3, "quorum", **{"x-max-length": 100})
     site.poll()
     site.run_due_scans()

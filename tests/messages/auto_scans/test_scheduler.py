@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_covered_queues_are_scanned_once_and_again_after_a_change(any_broker, site: Site):
-    AutoScanRule.objects.update(queue="orders*")
+    AutoScanRule.objects.update(stored_selection={"include": ["orders*"]})
     for queue, count in ("orders", 3), ("orders.dlq", 5), ("orders.empty.dlq", 0), ("other.dlq", 2):
         site.declare(queue, count)
     site.poll()

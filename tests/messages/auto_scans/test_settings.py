@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from django.db import connection
 from django.template import Context, Template
 
 from brokers.messages.auto_scans import safety
-from brokers.messages.auto_scans.collected import is_collected
 from brokers.messages.auto_scans.models import AutoScanRule
 from brokers.messages.auto_scans.status import get_auto_scan_status
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.messages.queries.auto_scans import list_covered_queues
 from tests.messages.pages.test_queue_page import client_of
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
@@ -35,7 +32,7 @@ def test_the_page_adds_and_deletes_rules_and_explains_blocked_queues(shop):
     assert "No queues are followed" in admin.get(PAGE).text
     assert admin.post(f"{DIALOGS}/add", {"broker": "x"}).status_code == 422
     assert admin.post(f"{DIALOGS}/add", {"broker": shop.pk, "vhost": "e*"}).status_code == 302
-    rule = AutoScanRule.objects.get(vhost="e*", queue="*")
+    rule = AutoScanRule.objects.get(vhost="e*", stored_selection={})
     block_queue(shop)
     page = admin.get(PAGE).text
     assert all(text in page for text in ("&lt;b&gt;.dlq", *safety.TOO_LARGE[:2]))
@@ -103,20 +100,6 @@ def test_raising_delivery_counts_is_an_audited_opt_in(shop):
     assert AutoScanRule.objects.get().raise_delivery_counts
     entries = AuditEntry.objects.filter(action="auto_scan_rule.add").order_by("pk")
     assert [entry.intent["raise_delivery_counts"] for entry in entries] == [True, False, True]
-
-
-def test_confirmations_outlive_what_1_1_does_until_it_deletes_the_rule(shop):
-    rule = shop.auto_scan_rules.create(mode="collect")
-    rule.collected.create(broker=shop, vhost="eu", queue="<b>.dlq")
-    # 1.1 treats the rule as one that scans, and adds and deletes these rows.
-    block_queue(shop)
-    assert [queue.status.is_collected for queue in list_covered_queues()] == [True]
-    with connection.cursor() as cursor:
-        cursor.execute("DELETE FROM auto_scans_autoscanqueue")
-        assert is_collected(shop.pk, "eu", "<b>.dlq")
-        cursor.execute("DELETE FROM auto_scans_autoscanrule")
-    shop.auto_scan_rules.create(mode="collect")
-    assert not is_collected(shop.pk, "eu", "<b>.dlq")
 
 
 def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_released_call(shop):

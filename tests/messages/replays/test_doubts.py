@@ -18,7 +18,7 @@ from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.replay import run
 from brokers.messages.replay.recovery import doubt_log, ledger
 from brokers.messages.replay.recovery.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
-from brokers.messages.replay.recovery.ledger import REDELIVERED_NOTE, Entry, MessageOutcome
+from brokers.messages.replay.recovery.ledger import Entry, MessageOutcome
 from brokers.messages.replay.sending import mover
 from brokers.messages.replay.sending.batch_publisher import BatchPublisher
 from brokers.messages.replay.spec import Target
@@ -179,7 +179,8 @@ def test_resending_is_recommended_for_indistinguishable_messages() -> None:
     for sent, expected in ((1, ("redelivered", True)), (2, ("identical", True))):
         job = create_ended_job(broker, Target())
         ledger.update_message_outcomes(job.pk, {(0, 0): MessageOutcome.SENT})
-        entries = [Entry(b"2", b"", b"work", 1, True, None, note=note) for note in [""] * sent + [REDELIVERED_NOTE]]
+        repeats = [ledger.Repeat.NO] * sent + [ledger.Repeat.REDELIVERED]
+        entries = [Entry(b"2", b"", b"work", 1, True, None, repeat=repeat) for repeat in repeats]
         ledger.log_message_batch(job.pk, 1, entries, bytes([MessageOutcome.SENT] * sent + [MessageOutcome.DOUBT]))
         assert get_advice(job) == [expected]
 

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import random
-import struct
 
 import pytest
 
 from brokers.messages.archive import archiving
 from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
 from brokers.messages.replay.spec import Target
-from brokers.messages.scans import analysis, archive, draft, store
+from brokers.messages.scans import analysis, archive, draft
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.messages.scans.selection import Selection, select_messages
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.messages.dead_letters import replay, run_job_inline
-from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, run_scan_jobs, scan_queue
+from tests.support.messages.scans import index_archives, publish_failures, run_replay_job, scan_queue
 from tests.support.warren.pages import Page
 
 pytestmark = pytest.mark.gate
@@ -120,20 +119,3 @@ def test_new_exception_gets_a_group_beyond_the_limit(here, vhost, shop, monkeypa
     publish_failures(shop, [("CardError: declined", 1)])
     counts = dict(scan_queue(here, vhost).groups.values_list("group__title", "count"))
     assert counts["CardError"] == 1
-
-
-def test_scan_stored_by_1_0_is_analyzed_again_without_reading_the_queue(here, vhost, shop, admin):
-    scan = scan_queue(here, vhost)
-    index = load_index(scan)
-    columns = index.records[["group", "failed_s", "size", "route", "token", "replays"]].tolist()
-    stored = {name: getattr(index, name) for name in ("group_keys", "routes", "tokens")}
-    stored["digests"] = index.records["digest"].tobytes()
-    stored["records"] = b"".join(struct.pack("<HqIIIH", *row) for row in columns)
-    scan.chunks.exclude(kind__in=["messages", "text"]).delete()
-    store.write_chunk(scan, "index", stored)
-    replay(here, vhost, target=Target("nowhere"), first=1)
-    Scan.objects.update(version="1.2.", revision=0, removed=b"\x80\0", removals_state="0" * 32)
-    shop.take("dead")
-    assert "Updating the groups" in Page.open(admin, build_queue_url(here, vhost)).text
-    run_scan_jobs()
-    assert select_messages(Scan.objects.get(), Selection(query="order:*"), scan.pk).count == 8

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 import sqlite3
 import subprocess
@@ -11,25 +10,21 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
-import msgspec
 import pika
 import pytest
 import zstandard
 from django.db import connection
 
-from brokers.jobs.models import JobAttachment
-from brokers.jobs.services import create_job
-from brokers.messages.archive import safety_copies, space, upkeep
+from brokers.messages.archive import safety_copies, space
 from brokers.messages.files import spool
-from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek.report import PeekedMessage
-from brokers.messages.replay.attachment import Attachment, load_attachment, save_attachment
-from brokers.messages.replay.spec import Edit, Spec, Target
+from brokers.messages.replay.attachment import Attachment, save_attachment
+from brokers.messages.replay.spec import Edit, Target
 from brokers.messages.scans.archive import list_archives, update_archive_scan
 from brokers.messages.scans.store import find_latest_scan
-from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.install.backup.backup_writer import write_backup_file
-from tests.support.messages.archive import archive_like_1_1, list_segment_bodies, make_deliveries
+from tests.support.messages.archive import make_deliveries
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
 from tests.support.messages.scans import scan_queue
 
@@ -94,28 +89,6 @@ def test_scanning_archiving_replaying_and_undo_store_no_plain_text(any_broker, v
     save_attachment(deletion, Attachment(edit=Edit(b"", bodies[0])))
     assert not is_in_database_files(text)
     assert not any(text.encode() in part for part in iter_backup_contents(tmp_path / "backup"))
-
-
-def test_conversion_leaves_no_plain_text(shop, text, tmp_path):
-    properties = message_from_json({"headers": {"tenant": text}}).properties
-    bodies = [os.urandom(size) + text.encode() for size in (0, 500, 20_000) * 5]
-    if connection.vendor == "sqlite":
-        # The default of most builds, with which older releases left erased bodies in free pages.
-        connection.cursor().execute("PRAGMA secure_delete=OFF")
-    rows = [archive_like_1_1(shop, body, plain_properties=properties) for body in bodies]
-    ArchivedMessage.objects.filter(pk__gt=rows[2].pk).update(place=Place.REPLAYED, plain_body=b"")
-    job = create_job("replay", title="Edit", params={"is_edited": True})
-    edited = Attachment(edit=Edit(properties, bodies[0]))
-    JobAttachment.objects.create(job=job, data=msgspec.msgpack.encode(edited))
-    assert is_in_database_files(text)
-
-    upkeep.maintain_archive()
-
-    assert not is_in_database_files(text)
-    assert not any(text.encode() in part for part in iter_backup_contents(tmp_path / "backup"))
-    assert list_segment_bodies() == sorted(bodies[:3])
-    assert load_attachment(job, Spec(vhost="/", queue="dead", is_edited=True)) == edited
-    connection.close()
 
 
 def test_the_spool_file_is_encrypted(text):

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import io
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cryptography.fernet import Fernet
-from django.core.management import call_command
 from django.db import OperationalError, connection, transaction
 from django.test.utils import CaptureQueriesContext
 
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive import archiving, compaction, conversion, safety_copies, segments, space, storage, upkeep
+from brokers.messages.archive import archiving, safety_copies, segments, space, storage, upkeep
 from brokers.messages.archive.contents import erase_messages, load_contents, read_content
 from brokers.messages.errors import ArchiveFullError, MessageGoneError
 from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
@@ -27,7 +25,6 @@ from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages.archive import (
     archive_bodies,
-    archive_like_1_1,
     list_segment_bodies,
     make_deliveries,
     read_body,
@@ -42,25 +39,6 @@ def select_like_1_1() -> list[int]:
     with connection.cursor() as cursor:
         cursor.execute("SELECT id FROM letters_inboxletter WHERE place IN ('here', 'leaving') ORDER BY id")
         return [pk for (pk,) in cursor.fetchall()]
-
-
-def test_older_releases_select_only_unencrypted_rows(shop):
-    old = archive_like_1_1(shop, b"old")
-    archive_bodies(shop, [b"new"])
-    archive_bodies(shop, [b"copy"], place=Place.COPY)
-    assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 2}
-    for change in (
-        lambda: safety_copies.move_to_open_archive(safety_copies.get_safety_copies()),
-        lambda: storage.claim_messages_for_sending([row.pk for row in ROWS.all()], None),
-        lambda: ROWS.update(place=Place.HERE),
-        lambda: ROWS.last().save(),
-    ):
-        change()
-        assert select_like_1_1() == [old.pk]
-        assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 3}
-    assert list(map(read_body, ROWS.filter(place=Place.HERE))) == [b"old", b"new", b"copy"]
-    with pytest.raises(TypeError):
-        ArchivedMessage.objects.bulk_update(ROWS.all(), ["place"])
 
 
 def test_erased_content_is_gone_from_its_segment(shop):
@@ -146,41 +124,6 @@ def test_a_missing_key_is_explained_and_drops_nothing(shop, settings, set_day):
     assert list(map(read_body, ROWS.all())) == [b"a", b"b", b"rescued"]
 
 
-@pytest.mark.gate
-def test_conversion_waits_for_older_processes_and_resumes_after_a_crash(shop, monkeypatch):
-    bodies = [b"a", b"b", b"c", b"d"]
-    ids = [archive_like_1_1(shop, body, queue=f"q{body[0] % 2}").pk for body in bodies]
-    sending = archive_like_1_1(shop, b"e", place=Place.LEAVING)
-    departed = archive_like_1_1(shop, b"", place=Place.REPLAYED)
-    with monkeypatch.context() as patch:
-        patch.setattr(upkeep, "describe_older_process", lambda: "Warren 1.1 is still running.")
-        upkeep.maintain_archive()
-    assert load_storage_status().unencrypted == 6
-    with monkeypatch.context() as patch:
-        patch.setattr(segments, "SEGMENT_MESSAGES", 2)
-        conversion.convert_next_batch()
-        patch.setattr(conversion, "update_settings", lambda **_: 1 / 0)
-        with pytest.raises(ZeroDivisionError):
-            upkeep.maintain_archive()
-    assert select_like_1_1() == [*ids[2:], sending.pk]
-    upkeep.maintain_archive()
-    assert select_like_1_1() == [sending.pk]
-    assert (
-        list(map(read_body, ROWS.filter(pk__in=ids, place=Place.HERE, doubt=None))) == list_segment_bodies() == bodies
-    )
-    assert not ROWS.get(pk=departed.pk).plain_properties
-
-
-@pytest.mark.gate
-def test_a_large_database_is_compacted_only_on_request(shop, monkeypatch):
-    monkeypatch.setattr(compaction, "AUTOMATIC_BYTES", 0)
-    archive_like_1_1(shop, b"a")
-    upkeep.maintain_archive()
-    assert load_storage_status().needs_compaction
-    call_command("compact_database", stdout=io.StringIO())
-    assert not load_storage_status().needs_compaction
-
-
 def test_low_disk_space_stops_archiving_but_not_safety_copies(shop, monkeypatch):
     monkeypatch.setattr(space, "get_disk_space", lambda: DiskSpace("/data", free=110 << 20, least=100 << 20))
     with pytest.raises(ArchiveFullError, match="disk is almost full"):
@@ -235,16 +178,6 @@ def test_storing_waits_for_the_disk_whatever_the_server_does(shop, configured, u
         cursor.execute(f"SET LOCAL synchronous_commit = {configured}")
         archive_bodies(shop, [b"a"])
         assert cursor.execute("SHOW synchronous_commit").fetchone() == (used,)
-
-
-def test_messages_return_from_a_job_that_1_1_ended(shop):
-    job = start_replay(shop, Spec("/", "dead", from_archive=True), "")
-    storage.claim_messages_for_sending(archive_bodies(shop, [b"a"]), job)
-    upkeep.maintain_archive()
-    assert ROWS.get().place == Place.LEAVING
-    Job.objects.update(state=JobState.CANCELLED)
-    upkeep.maintain_archive()
-    assert ROWS.get().place == Place.HERE
 
 
 def test_expiry_waits_for_an_active_replay(shop):

@@ -11,12 +11,12 @@ from django.db import connection
 
 from brokers.core import clock
 from brokers.messages.archive import safety_copies, space
-from brokers.messages.models import Place
+from brokers.messages.models import ArchivedMessage, Place
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.storage import delete_expired_messages
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.messages.archive import archive_bodies, archive_like_1_1, list_segment_bodies
+from tests.support.messages.archive import archive_bodies, list_segment_bodies
 from tests.support.warren.pages import signed_in
 
 PAGE = "/settings/messages"
@@ -36,8 +36,12 @@ def test_only_administrators_see_and_change_the_settings(shop):
     assert {response.status_code for response in responses} == {403}
 
 
+def archive_long_ago(broker, body):
+    ArchivedMessage.objects.filter(pk__in=archive_bodies(broker, [body])).update(archived_ms=0)
+
+
 def test_the_page_confirms_a_shorter_retention(shop):
-    archive_like_1_1(shop, b"a", archived_ms=0)
+    archive_long_ago(shop, b"a")
     client = signed_in(make_user("maya", Role.ADMINISTRATOR))
     assert client.post(PAGE, FORM | {"archive_limit_bytes": "5"}).status_code == 422
     assert client.post(PAGE, FORM).status_code == 302
@@ -60,11 +64,11 @@ def test_the_api_changes_only_the_given_fields_and_deletes_no_more_than_confirme
     )
     for invalid in ({"retention_days": 0}, {"archive_limit_bytes": None}, {"undo_limit_bytes": 2**70}):
         assert api.call("PATCH", API, invalid).status_code == 422
-    archive_like_1_1(shop, b"a", archived_ms=0)
+    archive_long_ago(shop, b"a")
     change = {"retention_days": 7}
     assert api.call("PATCH", API, change).status_code == 409
     token = api.call("PATCH", API, change | {"dry_run": True}).json()["preview"]["confirmation"]
-    archive_like_1_1(shop, b"b", archived_ms=0)
+    archive_long_ago(shop, b"b")
     assert api.call("PATCH", API, change | {"confirmation": token}).status_code == 409
     assert api.call("PATCH", API, change | {"expected_messages": 2}).json()["retention_days"] == 7
     delete_expired_messages()

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from brokers.core.severity import Severity
-from brokers.findings.expected.models import Expectation, NewestOnly
+from brokers.findings.expected.models import Expectation
 from brokers.findings.finding import Finding
 from brokers.polling.models import PollState
 from dashboard.common.lists.page_builder import build_list_page
@@ -62,16 +62,12 @@ def test_a_level_near_the_upper_level_does_not_flap(shop):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("marked_in", ["this release", "1.1"])
-def test_expected_drops_do_not_hide_a_dead_consumer(shop, marked_in):
+def test_expected_drops_do_not_hide_a_dead_consumer(shop):
     shop.max_length = shop.ready = 50
     shop.publish_rate = 5
-    if marked_in == "1.1":
-        NewestOnly.objects.create(broker=shop.broker, vhost="/", name="work", who="maya", at_ms=1)
-    else:
-        assert shop.wait(150) == ["Critical"]
-        shop.open_dialog().press(MARK)
-        assert shop.wait(120) == ["Ended"]
+    assert shop.wait(150) == ["Critical"]
+    shop.open_dialog().press(MARK)
+    assert shop.wait(120) == ["Ended"]
     make_rule(measure="losing_messages", above=0, for_ms=0)
     assert shop.wait(180) == []
     assert (

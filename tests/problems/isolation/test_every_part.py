@@ -122,7 +122,7 @@ def test_failing_background_check_keeps_its_problems(scene, monkeypatch, check, 
         store_findings(broker, check.name, found)
     for detector in BACKGROUND:
         monkeypatch.setitem(get_detectors(), detector.name, replace(detector, detect=lambda _: Result()))
-    check_tasks = [task for task in TASKS if task.name.startswith("dashboard.problems.tasks.check")]
+    check_tasks = [task for task in TASKS if task.name.startswith("brokers.tasks.check")]
 
     scene.plant(check.label, fault)
     scene.backlog = {scene.shop: 5000, scene.other: 5000}

@@ -6,7 +6,6 @@ import pytest
 
 from brokers.detection.detectors.limits.findings import build_findings
 from brokers.detection.detectors.limits.state import Scope, State
-from brokers.findings.finding import Finding
 from tests.problems.limits.simulation import START_MS, Shop, simulate
 
 pytestmark = pytest.mark.django_db
@@ -79,15 +78,6 @@ def test_a_client_that_keeps_being_disconnected_at_its_channel_limit_is_reported
     found = simulate(lambda minute: Shop(channels=minute * 23 % 50, user_limits={"max-channels": 50}), 10)
     assert min(found) <= 5
     assert "keeps reaching its limit of 50 channels" in found[10][0].detail
-
-
-def test_a_leak_from_before_an_upgrade_stays_open_until_it_is_released():
-    old = Finding(
-        code="connection_leak", kind="client", vhost="shop", name="web", severity="warning", title="Connection leak"
-    )
-    found = simulate(lambda minute: Shop(80 if minute < 2 else 5), 4, previous=[old])
-    assert found[0][0].target == found[1.5][0].target == old.target
-    assert 4 not in found
 
 
 @pytest.mark.parametrize("refused", [Scope.VHOST, Scope.USER])

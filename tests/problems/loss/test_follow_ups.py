@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from brokers.detection.expectations.storage import replace_expectation
 from brokers.findings.current import get_current_findings
 from brokers.findings.expected.matching import Origin, build_expectation
-from brokers.findings.expected.models import NewestOnly
 from brokers.findings.models import Occurrence
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
@@ -73,15 +72,13 @@ def test_later_loss_notifies_and_adds_to_the_event(cluster, clock) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("origin", ["acknowledgment", Origin.USER, Origin.QUESTION, Origin.TEAM, Origin.NEWEST_ONLY])
+@pytest.mark.parametrize("origin", ["acknowledgment", Origin.USER, Origin.QUESTION, Origin.TEAM])
 def test_acknowledged_or_expected_loss_leaves_no_event(cluster, clock, origin) -> None:
     [loss] = list_losses(cluster)
     if origin == "acknowledgment":
         acknowledge(cluster)
     elif origin == Origin.TEAM:
         Team.objects.create(name="Pay", expected=[{"problem": loss.code, "name": "pay.*"}])
-    elif origin == Origin.NEWEST_ONLY:
-        NewestOnly.objects.create(broker=cluster.broker, vhost=loss.vhost, name=loss.name, at_ms=clock.now_ms)
     else:
         replace_expectation(build_expectation(cluster.broker.pk, loss, origin, clock.now_ms))
     cluster.run(360, 60)

@@ -46,7 +46,6 @@ def generate_routing(random: Random, receiver: Receiver) -> None:
             enabled=random.random() < 0.9,
             fallback=random.random() < 0.2,
             problems=random.random() < 0.8,
-            explicit_routing=random.random() < 0.5,
             least=random.choices(SEVERITIES, (3, 2, 1))[0],
         )
     escalation = {"escalate_after_ms": HOUR_MS}

@@ -101,15 +101,6 @@ def test_old_clients_see_one_period_and_can_end_the_silence(site):
     assert site.api.get("/alerts/silences")["items"] == []
 
 
-@pytest.mark.parametrize(("column", "repeats"), [("done", True), ("ends_ms", False)])
-def test_release_1_2_can_finish_a_period_or_end_the_silence(site, clock, column, repeats):
-    site.api.call("POST", "/alerts/silences", SILENCE)
-    Silence.objects.update(**{column: True if repeats else clock.now_ms})
-    site.go_to("03-27 22:00")
-    create_due_notifications()
-    assert bool(get_active_silences(clock.now_ms)) is repeats
-
-
 def test_invalid_hours_are_rejected(site):
     always = {"days": ["mon", "tue", "wed", "thu", "fri", "sat", "sun"], "end_time": "22:00"}
     wrong = ({"days": []}, {"days": ["x"]}, {"start_time": "24:00"}, {"time_zone": "Berlin"}, always)

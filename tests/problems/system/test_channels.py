@@ -55,17 +55,16 @@ def test_fallback_gets_the_failure_and_its_resolution(warren: Installation) -> N
     assert resolution["title"].startswith("Resolved: ")
 
 
-def test_team_channel_is_the_last_resort_and_gets_no_details(warren: Installation) -> None:
+def test_other_channels_are_the_last_resort_and_get_no_details(warren: Installation) -> None:
     warren.add_channel("pager", fallback=True).answer = status(410)
     team = warren.add_channel("team")
     threshold = warren.add_channel("threshold")
-    Channel.objects.update(explicit_routing=True)
     Team(name="Billing", notify=["team"]).save()
     fire_alert(warren)
     assert warren.run(2, minutes=3)
-    assert list_payloads(threshold) == []
-    [payload] = list_payloads(team)
-    assert "shop" not in json.dumps(payload)
+    for receiver in (team, threshold):
+        [payload] = list_payloads(receiver)
+        assert "shop" not in json.dumps(payload)
 
 
 def test_failed_test_is_no_problem(warren: Installation) -> None:
@@ -96,14 +95,3 @@ def test_heartbeat_allows_time_to_report_a_failing_channel(warren: Installation)
     assert beat()
     assert warren.run(2)
     assert not warren.run(1)
-
-
-def test_failure_that_an_older_release_reported_is_repeated_only_for_new_alerts(warren: Installation) -> None:
-    warren.add_channel("pager").answer = status(410)
-    mail = warren.add_channel("mail", fallback=True, problems=False)
-    Channel.objects.filter(name="pager").update(failing_since_ms=now_ms() - 600_000, failure_told_ms=now_ms() - 1000)
-    assert warren.run(3, minutes=3)
-    assert not list_payloads(mail)
-    fire_alert(warren)
-    warren.run(2)
-    assert len(list_payloads(mail)) == 1

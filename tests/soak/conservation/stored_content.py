@@ -9,10 +9,9 @@ import zstandard
 from cryptography.fernet import Fernet
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from tests.soak.kills.warren import OTHER_CHECKOUT, Warren
+from tests.soak.kills.warren import Warren
 
 UNDO = "undo"
-_PLACES = {"sealed": "here", "sealed_out": "leaving"}
 # One statement, so that it sees rows and segments at the same moment.
 _SEGMENTS_AND_ROWS = """
     SELECT s.id, k.queue, s.job_id, k.sealed_key, s.sealed, s.expires_ms, NULL, NULL, NULL
@@ -21,7 +20,6 @@ _SEGMENTS_AND_ROWS = """
     SELECT segment_id, queue, NULL, NULL, NULL, NULL, slot, place, doubt
     FROM letters_inboxletter WHERE vhost = ? AND segment_id IS NOT NULL
 """
-_PLAIN_ROWS = "SELECT queue, place, properties, body FROM letters_inboxletter WHERE vhost = ? AND length(body) > 0"
 
 
 @dataclass(frozen=True)
@@ -38,10 +36,7 @@ class Content:
 
 def read_stored_content(warren: Warren, vhost: str) -> list[Content]:
     """Return all content. Every row must have its own slot, and a slot without a row must be an undo copy."""
-    found = [Content(*row) for row in warren.query_database(_PLAIN_ROWS, vhost)]
-    if OTHER_CHECKOUT and not warren.query_database("SELECT 1 FROM sqlite_master WHERE name = 'letters_archivekey'"):
-        return found
-    assert not found, "The archive has unencrypted messages."
+    found = []
     records = warren.query_database(_SEGMENTS_AND_ROWS, vhost, vhost)
     slots = {}
     for segment, queue, job_id, key, sealed, expires_ms, *_ in records:
@@ -53,7 +48,7 @@ def read_stored_content(warren: Warren, vhost: str) -> list[Content]:
     for segment, queue, *_, slot, place, doubt in records:
         if place:
             assert (segment, slot) in slots, f"A row in {vhost} has no content."
-            found.append(Content(queue, _PLACES.get(place, place), *slots.pop((segment, slot)), bool(doubt)))
+            found.append(Content(queue, place, *slots.pop((segment, slot)), bool(doubt)))
     assert not slots, f"{len(slots)} messages in {vhost} have no row, but were not erased."
     return found
 

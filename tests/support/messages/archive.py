@@ -7,11 +7,9 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from brokers.core import clock
 from brokers.messages.archive.contents import load_contents, read_content
 from brokers.messages.archive.segments import read_segment
 from brokers.messages.archive.storage import insert_messages
-from brokers.messages.identity import compute_digest
 from brokers.messages.models import ArchivedMessage, ArchiveSegment, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import NONE
@@ -21,8 +19,7 @@ from dashboard.messages.actions.put_back import put_back_and_wait
 
 
 def read_body(row: ArchivedMessage) -> bytes:
-    """Return whatever body the row still has."""
-    return read_content(row).body if load_contents([row]) else bytes(row.plain_body)
+    return read_content(row).body if load_contents([row]) else b""
 
 
 def find_ids(body: bytes) -> list[int]:
@@ -42,15 +39,6 @@ def archive_bodies(broker: Broker, bodies: Iterable[bytes], **options: Any) -> l
     ids = insert_messages(broker, "/", "dead", make_deliveries(bodies), "ada", **options)
     ArchivedMessage.objects.filter(pk__in=ids).update(acknowledged=True)
     return ids
-
-
-def archive_like_1_1(broker: Broker, body: bytes, **columns: Any) -> ArchivedMessage:
-    """Add an unencrypted row."""
-    defaults = {"vhost": "/", "queue": "dead", "archived_ms": clock.now_ms(), "plain_properties": NONE}
-    digest = compute_digest(b"", b"", NONE, body)
-    return ArchivedMessage.objects.create(
-        broker=broker, plain_body=body, size=len(body), digest=digest, acknowledged=True, **defaults | columns
-    )
 
 
 def list_segment_bodies() -> list[bytes]:

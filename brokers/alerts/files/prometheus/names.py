@@ -52,8 +52,8 @@ def adopt_earlier_names(
 ) -> list[RuleDocument]:
     """Return `rule` under the names that an earlier import gave it, and remove those from `unclaimed`.
 
-    A name depends on the other rules that convert. Warren 1.1 also created one rule for each name in a list. Those stay
-    separate, because each has its own channels, silences and history.
+    A name depends on the other rules that convert. A stored rule for one name of a list stays separate, because it
+    has its own channels, silences and history.
     """
     adopted, remaining = [], list(rule.include)
     for pattern in () if rule.sum else rule.include:

@@ -45,11 +45,8 @@ class LoadTestRun:
 
     @property
     def number(self) -> int:
-        """The test's sequence number. Each broker's tests are numbered from 1.
-
-        Tests stored by older versions of Warren have no number, so their job ID is used.
-        """
-        return int(self.job.params.get("number", self.job.pk))
+        """The test's sequence number. Each broker's tests are numbered from 1."""
+        return int(self.job.params["number"])
 
     @property
     def name(self) -> str:

@@ -8,7 +8,6 @@ from typing import Final
 from brokers.core.clock import MINUTE_MS
 from brokers.detection.detector import Context, Detector, Result, Schedule
 from brokers.detection.detectors.limits.findings import build_findings
-from brokers.detection.detectors.limits.inherited import inherit_problems
 from brokers.detection.detectors.limits.inventory import Inventory
 from brokers.detection.detectors.limits.leaks import update_leaks
 from brokers.detection.detectors.limits.owners import identify_largest_holder
@@ -50,8 +49,6 @@ def detect(context: Context) -> Result:
         state.unchanged_ms = now_ms
     _count_queues_and_consumers(inventory, state)
     state.usages = usages
-    if context.state is None:
-        inherit_problems(inventory, state, context.previous)
     update_pressures(state, now_ms)
     for key, pressure in state.pressures.items():
         # A connection has one client, and may have closed since it was listed.

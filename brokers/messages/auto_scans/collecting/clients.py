@@ -52,8 +52,8 @@ class BrokerClients:
     def list_collectors(self, row: CollectedQueue) -> list[str]:
         """Return the IDs of other processes' connections that collect the queue.
 
-        An ID is empty if this database may have opened the connection. Release 1.2 sends no ID, and a stored ID can
-        belong to a crashed process, or to the original of which this database is a copy.
+        An ID is empty if this database may have opened the connection. A stored ID can belong to a crashed process,
+        or to the original of which this database is a copy.
         """
         connections = self._fetch(
             row, f"in {row.vhost}", "monitoring", lambda api: api.list_vhost_connections(row.vhost)
@@ -62,7 +62,7 @@ class BrokerClients:
         for one in connections:
             if one.client_provided_name == CONNECTION_NAME and isinstance(one.client_properties, dict):
                 key, *queues = str(one.client_properties.get(_PROPERTY, "")).split(" ")
-                if not key or (_hash_name(row.queue) in queues and not key.startswith(_PROCESS_ID)):
+                if _hash_name(row.queue) in queues and not key.startswith(_PROCESS_ID):
                     found.append("" if key in self._load_stored_ids() or not key.isalnum() else key)
         return found
 

@@ -81,7 +81,7 @@ def compare_counters(row: CollectedQueue, stats: MessageStats) -> tuple[ReadCoun
         # Missing counters are unknown, and may come back.
         stats = before.stats
     if row.pk and not row.checked_ms:
-        # The queue was confirmed in an earlier release, and these reads can be months old.
+        # The queue was never checked, so these reads can be months old.
         before = ReadCounters(stats)
 
     def count_new(name: str) -> int:

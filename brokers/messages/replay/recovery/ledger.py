@@ -94,7 +94,6 @@ class Repeat(IntEnum):
     IN_ARCHIVE = 3  # the archive still has it
 
 
-# Up to 1.1, ledgers have no `Repeat`, and those releases recognize a redelivery by this exact note.
 REDELIVERED_NOTE = "It may have been sent before: its queue gave it back after a connection or a broker had failed."
 
 
@@ -117,23 +116,16 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     note: str = ""
     key: bytes = b""
     lasting: bytes = b""
-    # Up to 1.3, a replay masked `message_id` and the routing key in advance. This is the key, if that changed it.
-    masked_key: bytes | None = None
-    # The rules that it used: see `ContentReader.has_field_rule_newer_than`.
-    last_name_rule: int = 0
-    # Empty in a ledger from 1.1 or earlier.
     publish_id: bytes = b""
     repeat: Repeat = Repeat.NO
     # Identifies a repeated failure if the consumer's library drops headers.
     body_id: bytes = b""
-    # The original ID, if 1.2 or 1.3 masked `message_id`. Only a reveal shows it.
-    unmasked_id: bytes | None = None
     # The message was put back in its queue with the same digest.
     is_unchanged: bool = False
     # The TTL that the message had in the archive, for its undo copy.
     ttl_ms: int | None = None
-    # An undo copy has no row, so the ledger keeps its `Doubt`. None in a ledger from 1.2 or earlier.
-    doubt: str | None = None
+    # An undo copy has no row, so the ledger keeps its `Doubt`.
+    doubt: str = ""
     # The `hash_original_body` of what was sent, if that differs from the stored body.
     sent_body: bytes = b""
 
@@ -250,15 +242,4 @@ def iter_logged_messages(
         for place in places:
             outcome = MessageOutcome(codes[place])
             if chosen is None or outcome in chosen:
-                entry = entries[place]
-                if entry.note and entry.repeat is Repeat.NO:
-                    entry.repeat = _derive_repeat_from_old_note(entry.note, outcome)
-                yield LoggedMessage(batch.number, place, entry, outcome, batch.written_ms, batch.settled_ms)
-
-
-def _derive_repeat_from_old_note(note: str, outcome: MessageOutcome) -> Repeat:
-    if note == REDELIVERED_NOTE:
-        return Repeat.REDELIVERED
-    if outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT_BEFORE}:
-        return Repeat.HANDLED_EARLIER
-    return Repeat.NO
+                yield LoggedMessage(batch.number, place, entries[place], outcome, batch.written_ms, batch.settled_ms)

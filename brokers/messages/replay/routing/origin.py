@@ -419,7 +419,7 @@ class SourceFinder:
                 return False  # a fanned-out copy
             addresses = [(b"", claims.sent_to.encode())]
         elif received is None or not received[0] or any(death.queue == queue for death in claims.history):
-            return False  # up to 1.1, a replay didn't record the queue that it was sent to
+            return False  # the header doesn't name the queue that the replay sent it to
         elif not addresses:
             return not claims.has_replay_id and not claims.deaths
         return not any(queue in self.paths.iter_reachable(address) for address in addresses)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from itertools import islice
 
-from django.db.models import Max, Q, QuerySet
+from django.db.models import Max, QuerySet
 
 from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.models import ArchivedMessage
@@ -59,11 +59,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
                 self.running.save_progress(counts={"damaged": max(0, min(damaged, lacking))})
 
     def _get_archived_messages(self) -> QuerySet[ArchivedMessage]:
-        rows = get_archived_messages(self.source, self.spec.vhost, self.spec.queue)
-        if self.running.job.claim_count is None and self.spec.settles is None:
-            # Warren 1.0 or 1.1 created the job, so its user saw none of the messages that later releases archived.
-            return rows.filter(Q(doubt=None) | Q(segment=None))
-        return rows
+        return get_archived_messages(self.source, self.spec.vhost, self.spec.queue)
 
     def _count_stored_messages(self) -> int:
         if self.spec.undo_of is None:
@@ -81,11 +77,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
         return state.total or 0
 
     def _open_archive(self) -> ArchiveSource:
-        rows = self._get_archived_messages()
-        last_id = load_state(self.running.progress).last_archive_id
-        # A replay started by Warren 0.1.0 may have no upper bound.
-        if last_id is not None:
-            rows = rows.filter(pk__lte=last_id)
+        rows = self._get_archived_messages().filter(pk__lte=load_state(self.running.progress).last_archive_id or 0)
         return ArchiveSource(self.running.job, self.spec, rows, self._attachment)
 
     def _load_redelivery_tracker(self) -> RedeliveryTracker:

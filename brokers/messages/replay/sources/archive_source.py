@@ -11,7 +11,7 @@ from brokers.core.large_tables import match_ids
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, storage
 from brokers.messages.archive.contents import erase_batch, load_contents, read_content
-from brokers.messages.archive.notes import Doubt, read_doubt
+from brokers.messages.archive.notes import Doubt
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.recovery.ledger import MessageOutcome
@@ -97,8 +97,8 @@ class ArchiveSource(StoredSource):
 
     def _release_with_notes(self, notes: dict[int, str]) -> None:
         groups: defaultdict[tuple[Doubt, str], list[int]] = defaultdict(list)
-        for pk, code, old_note in _get_rows(list(notes)).values_list("pk", "doubt", "note"):
-            doubt = Doubt.NONE if self.spec.settles else read_doubt(code, old_note)
+        for pk, code in _get_rows(list(notes)).values_list("pk", "doubt"):
+            doubt = Doubt.NONE if self.spec.settles else Doubt(code)
             groups[doubt, notes[pk]].append(pk)
         for (doubt, note), ids in groups.items():
             _get_rows(ids).update(place=Place.HERE, doubt=doubt, note=note)
@@ -113,13 +113,13 @@ class ArchiveSource(StoredSource):
 
     def _load_messages(self, ids: list[int]) -> Iterator[SourceMessage]:
         """Model instances would take longer to build than their messages take to send."""
-        columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt", "note")
+        columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt")
         rows = sorted(_get_rows(ids).values_list(*columns, F("expires_ms") - F("archived_ms")))
         contents = self._load_contents([row[:3] for row in rows])
-        for pk, _, _, redelivered, digest, group_key, code, note, ttl_ms in rows:
+        for pk, _, _, redelivered, digest, group_key, code, ttl_ms in rows:
             if (content := contents.get(pk)) is None:
                 continue
-            doubt = read_doubt(code, note) if (code or note) and not self._ignores_doubts else Doubt.NONE
+            doubt = Doubt(code) if code and not self._ignores_doubts else Doubt.NONE
             delivery = build_delivery(content, redelivered=redelivered)
             yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt, ttl_ms=ttl_ms)
 

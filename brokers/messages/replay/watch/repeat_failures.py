@@ -49,7 +49,6 @@ class SentMessages:
             return False
         if FAILED_IN in message.properties or (self.job.counts.get("possible_loss") and self._is_original(message)):
             return False
-        # A ledger from 1.1 has no IDs.
         return not (hash_body_id(message.body) and self._body_ids)
 
     def _is_original(self, message: Delivery | RawMessage) -> bool:
@@ -68,7 +67,7 @@ class SentMessages:
 
 
 def _read_id(message: Delivery | RawMessage) -> bytes:
-    # 1.1 added no publish ID.
+    # A replayed message can wait in a queue for years, so it may have only one of these headers.
     properties = message.properties
     return read_publish_id(properties) or read_sent_header(properties, REPLAY_KEY) or hash_message(message)
 

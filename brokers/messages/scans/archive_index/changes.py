@@ -9,7 +9,7 @@ from brokers.messages.models import NEVER_MS, Scan
 
 
 def get_archive_scans() -> QuerySet[Scan]:
-    """Return the archives' scans, including those that have no revision yet, but not those of Warren 1.1."""
+    """Return the archives' scans, including those that have no revision yet."""
     return Scan.objects.filter(expires_ms=NEVER_MS)
 
 

@@ -12,7 +12,6 @@ from brokers.alerts.models import Channel
 from brokers.core import clock
 from brokers.core.severity import Severity
 from brokers.core.text.wording import join_as_english_list
-from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
 
 
@@ -31,7 +30,7 @@ class RefusalWatch(NamedTuple):
 def check_refusal_watch(plan: Plan, member: str) -> RefusalWatch:
     if not can_run_as_trial(plan):
         return RefusalWatch()
-    router = ProblemRouter(list(Channel.objects.filter(enabled=True)), list(Team.objects.all()))
+    router = ProblemRouter(list(Channel.objects.filter(enabled=True)))
     channels = router.choose_member_channels(Severity.CRITICAL, member).channels
     if get_data_source_start_ms(plan.broker_id, UsageSource.LOG, clock.now_ms()) is None:
         watch = RefusalWatch(gap="Check the clients afterward: Warren can’t see refusals on this broker.")

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from django.db import DatabaseError
 
 from brokers.core import clock
-from brokers.core.older_releases import PROCESS_SUFFIX
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.models import ProcessKeys
 from dashboard.core.config.reused_connections import release_connections
@@ -28,7 +27,7 @@ class KeyReporter(threading.Thread):
     def __init__(self) -> None:
         super().__init__(name="key reporter", daemon=True)
         self._stopping = threading.Event()
-        self._process = f"process {os.getpid()} on {socket.gethostname()}{PROCESS_SUFFIX}"
+        self._process = f"process {os.getpid()} on {socket.gethostname()}"
 
     def run(self) -> None:
         self._update_row()

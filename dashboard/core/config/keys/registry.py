@@ -129,7 +129,7 @@ class KeyUsage:
 
 
 def read_key_usage(using: str = DEFAULT_DB_ALIAS, fields: Iterable[EncryptedField] = ENCRYPTED_FIELDS) -> KeyUsage:
-    """Try to decrypt every encrypted value. This also works on the schema of an earlier release."""
+    """Try to decrypt every encrypted value. This also works before the database is migrated."""
     tables = connections[using].introspection.table_names()
     usage = KeyUsage()
     for encrypted in fields:

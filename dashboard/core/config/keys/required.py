@@ -33,7 +33,7 @@ def verify_and_record_keys() -> None:
     """Raise WrongKeysError unless this process can use its keys, and record the key that it encrypts with.
 
     Values are decrypted only if no fingerprint is recorded yet, or if a recorded key is missing. The archive's keys are
-    always decrypted, because `rotate_keys` of Warren 1.1 skips them and still removes the old key's fingerprint.
+    always decrypted, because the archive has the only copy of its messages.
     """
     own, recorded = list_own_fingerprints(), load_required_keys()
     if not recorded:
@@ -58,8 +58,8 @@ def verify_and_record_keys() -> None:
 def verify_keys_for_upgrade() -> set[str]:
     """Return the keys that the data needs. Raises WrongKeysError.
 
-    An earlier release kept running after a key was lost and the credentials were entered again. The values that the
-    lost key left behind must not stop the upgrade.
+    If a key was lost and the credentials were entered again, the values that the lost key left behind must not stop
+    the upgrade.
     """
     usage = read_key_usage()
     if usage.unreadable:

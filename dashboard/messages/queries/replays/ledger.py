@@ -63,7 +63,6 @@ class LedgerMessage:
     written_ms: int
     settled_ms: int | None
     replay_key: str = ""
-    last_name_rule: int = 0
 
     def with_masks(self, reader: ContentReader, original: Message | None) -> LedgerMessage:
         """Return a copy with its ID and routing key masked by the current rules.
@@ -78,7 +77,7 @@ class LedgerMessage:
             # The default exchange's routing key is a queue name.
             key = masked.routing_key.decode(errors="replace") if self.exchange else key
             return replace(self, message_id=message_id, routing_key=key)
-        if reader.has_field_rule_newer_than(self.last_name_rule):
+        if reader.has_field_rule_newer_than(0):
             key = MASK if self.exchange and key else reader.mask_text(key)
             return replace(self, message_id=message_id and MASK, routing_key=key)
         properties = encode_properties(Properties(message_id=message_id.encode()[:255]))
@@ -147,7 +146,7 @@ def read_ledger_messages(
     left = count
     for number, first in numbers:
         batch = _get_ledger_batches(job_id).get(number=number)
-        lines = _decode_ledger_batch(batch, chosen, newest_first=newest_first, is_revealed=replay.is_ledger_revealed)
+        lines = _decode_ledger_batch(batch, chosen, newest_first=newest_first)
         lines = lines[first:][:left]
         if left is not None:
             left -= len(lines)
@@ -203,22 +202,14 @@ def _count_matching_outcomes(codes: bytes, chosen: bytes) -> int:
     return sum(map(codes.count, chosen)) if chosen else len(codes)
 
 
-def _decode_ledger_batch(
-    batch: LedgerBatch, chosen: bytes, *, newest_first: bool, is_revealed: bool
-) -> Sequence[LedgerMessage]:
+def _decode_ledger_batch(batch: LedgerBatch, chosen: bytes, *, newest_first: bool) -> Sequence[LedgerMessage]:
     codes = bytes(batch.outcomes)
     lines = [
-        _build_ledger_message(
-            batch, place, _unmask_entry(entry) if is_revealed else entry, MessageOutcome(codes[place])
-        )
+        _build_ledger_message(batch, place, entry, MessageOutcome(codes[place]))
         for place, entry in enumerate(_entries.decode(bytes(batch.entries)))
         if not chosen or codes[place] in chosen
     ]
     return lines[::-1] if newest_first else lines
-
-
-def _unmask_entry(entry: Entry) -> Entry:
-    return msgspec.structs.replace(entry, message_id=entry.unmasked_id or entry.message_id, masked_key=None)
 
 
 def _build_ledger_message(batch: LedgerBatch, place: int, entry: Entry, outcome: MessageOutcome) -> LedgerMessage:
@@ -226,7 +217,7 @@ def _build_ledger_message(batch: LedgerBatch, place: int, entry: Entry, outcome:
         line=f"{batch.number}-{place}",
         outcome=outcome,
         exchange=entry.exchange.decode(errors="replace"),
-        routing_key=(entry.masked_key or entry.routing_key).decode(errors="replace"),
+        routing_key=entry.routing_key.decode(errors="replace"),
         message_id=entry.message_id.decode(errors="replace"),
         digest=entry.digest.hex(),
         size=entry.size,
@@ -235,5 +226,4 @@ def _build_ledger_message(batch: LedgerBatch, place: int, entry: Entry, outcome:
         written_ms=batch.written_ms,
         settled_ms=batch.settled_ms,
         replay_key=entry.key.decode(errors="replace"),
-        last_name_rule=entry.last_name_rule,
     )

@@ -1,0 +1,33 @@
+"""Old stored formats are converted once, also after a kill, and never with a missing key."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.install.backup.commands import make_key
+from tests.releases.catalog import BASELINE, read_data
+from tests.releases.installation import FAKE_KEY, Installation
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+
+
+def test_old_formats_are_converted(database_url, tmp_path) -> None:
+    installation = Installation(tmp_path / "data", database_url)
+    installation.import_database(read_data(BASELINE)[f"{'postgresql' if database_url else 'sqlite'}/database"])
+    installation.call("conversion_steps:store_old_rows")
+
+    def read_database() -> bytes:
+        return installation.export_database() if database_url else (tmp_path / "data/warren.sqlite3").read_bytes()
+
+    before = read_database()
+    (tmp_path / "data/secret-keys").write_text(make_key())
+    for command in ("prepare", "migrate"):
+        with pytest.raises(AssertionError, match="No key decrypts"):
+            installation.manage(command)
+    assert read_database() == before
+
+    (tmp_path / "data/secret-keys").write_bytes(FAKE_KEY)
+    with pytest.raises(AssertionError, match="Exit status -9"):
+        installation.call("conversion_steps:migrate_until_killed")
+    installation.manage("migrate")
+    installation.call("conversion_steps:check_converted_rows")
