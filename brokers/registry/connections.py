@@ -10,8 +10,9 @@ from brokers.core.by_broker import BrokerCache
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnauthorizedError
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.deadline_sockets import resolve_host
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.hosted_metrics import create_prometheus_client
 from brokers.rabbitmq.prometheus.incremental_parser import ParsersByUrl

@@ -13,7 +13,7 @@ import requests
 from django.db import connections
 
 from brokers.jobs.models import Job
-from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry import connections as broker_connections
 from dashboard.accounts.audit import get_command_line_actor

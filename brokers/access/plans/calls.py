@@ -13,7 +13,8 @@ from brokers.access.plans.steps import PlannedChange, explain_topic_permission_c
 from brokers.access.records import Key, RecordKind, Value
 from brokers.rabbitmq.errors import ErrorKind, ResponseError, quote_name
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits
+from brokers.rabbitmq.http.client import BrokerResponse, Client
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.urls import build_api_url
 

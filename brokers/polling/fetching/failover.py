@@ -18,8 +18,9 @@ from brokers.polling.fetching.capability_cache import CachedCapabilities, decode
 from brokers.polling.snapshot.events import decode_polled_broker
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.deadline_sockets import resolve_host
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.identity import Identity, can_be_same_cluster
 from brokers.rabbitmq.management.client import Management
 from brokers.registry.connections import BrokerClients, get_http_clients

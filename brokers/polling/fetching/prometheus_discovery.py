@@ -14,7 +14,8 @@ from brokers.polling.fetching.capability_cache import (
 )
 from brokers.rabbitmq.capabilities import Answers, choose_prometheus_urls, reject_responses_from_other_brokers
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.http.client import Limits, RequestStats
+from brokers.rabbitmq.http.client import RequestStats
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.client import build_load_balancer_error, identify_nodes

@@ -31,7 +31,8 @@ from brokers.rabbitmq.amqp.errors import (
 from brokers.rabbitmq.endpoint import Endpoint, bracket_ipv6
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, ResponseError
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import BrokerResponse, Limits
+from brokers.rabbitmq.http.client import BrokerResponse
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.channels import ConnectionRef
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list

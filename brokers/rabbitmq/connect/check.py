@@ -27,9 +27,10 @@ from brokers.rabbitmq.connect.token_steps import check_oauth_token
 from brokers.rabbitmq.connect.verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, ResponseError, UnreachableError
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.deadline_sockets import CALL, Address, connect_socket, resolve_host
 from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Node, Overview, Whoami
 from brokers.rabbitmq.management.urls import UNNAMEABLE

@@ -5,8 +5,9 @@ from __future__ import annotations
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import tls
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.deadline_sockets import CALL, Address, connect_socket, resolve_host
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.http.wrong_port import (
     build_prometheus_port_error,
     build_tls_expected_error,

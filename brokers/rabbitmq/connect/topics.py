@@ -15,8 +15,9 @@ from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.connect.permission_levels import Requirement
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.response_errors import translate_decode_errors
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list
 from brokers.rabbitmq.management.structs import Exchange

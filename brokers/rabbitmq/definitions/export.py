@@ -13,7 +13,8 @@ from brokers.rabbitmq.definitions.sections import SECTIONS, Record, is_own_objec
 from brokers.rabbitmq.definitions.settings import QUEUE_TYPE, normalize_queue_type
 from brokers.rabbitmq.errors import ErrorKind, NotFoundError, quote_name
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 
 # Exporting a large broker's definitions takes longer than any poll.

@@ -12,7 +12,8 @@ import msgspec
 from brokers.rabbitmq.definitions.comparison import Difference
 from brokers.rabbitmq.errors import RejectedError, truncate_as_single_line
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits
+from brokers.rabbitmq.http.client import BrokerResponse, Client
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.urls import build_api_url
 
 _LIMITS: Final = Limits(connect=3.0, read=300.0, total=300.0)

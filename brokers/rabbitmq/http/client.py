@@ -22,28 +22,13 @@ from brokers.rabbitmq.errors import ErrorKind, ResponseError
 from brokers.rabbitmq.http.deadline_sockets import CALL
 from brokers.rabbitmq.http.network_errors import is_connection_reset, translate_network_error
 from brokers.rabbitmq.http.oauth import OAuthClient, request_token
-from brokers.rabbitmq.http.session import open_session
+from brokers.rabbitmq.http.session import Limits, open_session
 from brokers.rabbitmq.http.token_cache import TokenCache
 
 _CHUNK = 1 << 18
 _REDIRECTS = {301, 302, 303, 307, 308}
 # RabbitMQ also returns 401 for a missing permission. These reasons mean that the sign-in itself failed.
 _SIGN_IN_FAILED = re.compile(rb"Not_Authorized|Login failed|^$")
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """The timeouts (in seconds) and size limit of a request.
-
-    `max_bytes` applies to the body both before and after decompression.
-    """
-
-    connect: float = 3.0
-    read: float = 10.0
-    total: float = 20.0
-    max_bytes: int = 96 * 1024 * 1024
-
-
 _TOKEN_LIMITS = Limits(connect=3.0, read=5.0, total=6.0, max_bytes=1 << 20)
 
 

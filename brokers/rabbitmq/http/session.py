@@ -5,6 +5,7 @@ The session doesn't follow redirects or store cookies.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from http.cookiejar import DefaultCookiePolicy
 from typing import Any
 
@@ -16,6 +17,19 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.http import tls
 from brokers.rabbitmq.http.deadline_sockets import DeadlinePools, is_cloud_metadata_address, try_resolve_host
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The timeouts (in seconds) and size limit of a request.
+
+    `max_bytes` applies to the body both before and after decompression.
+    """
+
+    connect: float = 3.0
+    read: float = 10.0
+    total: float = 20.0
+    max_bytes: int = 96 * 1024 * 1024
 
 
 def open_session(endpoint: Endpoint, *, proxied: bool = False) -> requests.Session:

@@ -10,7 +10,8 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import NoVhostPermissionsError, ResponseError
 from brokers.rabbitmq.hosting import describe_how_to_grant_vhost_access
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits, RequestStats
+from brokers.rabbitmq.http.client import BrokerResponse, Client, RequestStats
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.decoding import MalformedError, decode_list, decode_object
 from brokers.rabbitmq.management.structs import (
     ApiStruct,

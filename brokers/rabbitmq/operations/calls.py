@@ -13,7 +13,8 @@ import msgspec
 
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, RejectedError
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.urls import build_api_url, validate_path_segments
 from brokers.rabbitmq.operations.documents import (

@@ -17,8 +17,9 @@ from urllib.parse import urlencode, urlsplit
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError, quote_name, truncate_as_single_line
 from brokers.rabbitmq.hosting import describe_how_to_enable_prometheus, detect_hosting_provider
-from brokers.rabbitmq.http.client import BrokerResponse, Client, Limits, RequestStats
+from brokers.rabbitmq.http.client import BrokerResponse, Client, RequestStats
 from brokers.rabbitmq.http.response_errors import describe_unexpected_response
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.identity import NOBODY, Identity, can_be_same_cluster
 from brokers.rabbitmq.prometheus import exposition
 from brokers.rabbitmq.prometheus.exposition import Samples

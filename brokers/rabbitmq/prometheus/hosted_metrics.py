@@ -16,7 +16,8 @@ from urllib.parse import urlsplit
 
 from brokers.rabbitmq.endpoint import Endpoint, get_url_port
 from brokers.rabbitmq.hosting import AMAZON_MQ, CLOUDAMQP, detect_hosting_provider
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
+from brokers.rabbitmq.http.session import Limits
 
 _AMAZON_PORTS: Final = (16001, 16002, 16003)
 AMAZON_SINCE: Final = (4, 2)

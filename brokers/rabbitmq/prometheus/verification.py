@@ -22,8 +22,9 @@ from brokers.core import clock
 from brokers.rabbitmq.capabilities import Answers
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError, UnauthorizedError, UnreachableError
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
 from brokers.rabbitmq.http.response_errors import build_status_error
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.client import ENTER_OWN_URL, Prometheus

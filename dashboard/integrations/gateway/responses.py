@@ -8,7 +8,8 @@ from typing import Any, Final
 import msgspec
 from django.http import HttpResponse
 
-from brokers.rabbitmq.http.client import BrokerResponse, Limits
+from brokers.rabbitmq.http.client import BrokerResponse
+from brokers.rabbitmq.http.session import Limits
 
 # Timeouts as long as rabbitmqadmin's, because imports and large lists are slow on a busy broker.
 LIMITS: Final = Limits(read=110.0, total=120.0)

@@ -12,7 +12,7 @@ from brokers.metrics.series.metrics import Kind
 from brokers.polling import claims, poll
 from brokers.polling.models import PollState
 from brokers.polling.responses import costs
-from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.http.session import Limits
 from brokers.registry import connections, services
 from brokers.registry.models import Broker, BrokerObject
 from tests.brokers.polling.conftest import Poll, get_gone_ms, load_detail, load_directory, load_latest_snapshot

@@ -19,7 +19,7 @@ from brokers.polling import claims, tasks
 from brokers.polling.claims import Claim, PollType
 from brokers.polling.models import PollState
 from brokers.polling.state import UNREACHABLE_FAILURES
-from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.http.session import Limits
 from brokers.registry import connections
 from brokers.registry.models import Broker
 from dashboard.schedule import DEFINITIONS, POLL

@@ -17,7 +17,7 @@ from brokers.polling.models import PollState
 from brokers.polling.pacing import last_readings
 from brokers.polling.pacing.poll_schedule import Tier
 from brokers.polling.responses.costs import decode_costs
-from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.http.session import Limits
 from brokers.registry import connections
 from brokers.registry.models import Broker
 from tests.brokers.polling.conftest import Poll, load_latest_snapshot, register

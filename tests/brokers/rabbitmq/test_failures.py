@@ -23,7 +23,8 @@ from brokers.rabbitmq.errors import (
     UnreachableError,
 )
 from brokers.rabbitmq.http import deadline_sockets
-from brokers.rabbitmq.http.client import Client, Limits
+from brokers.rabbitmq.http.client import Client
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from tests.support.cases import all_cases
 from tests.support.simulated import misbehaving as server

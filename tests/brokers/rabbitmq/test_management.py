@@ -13,7 +13,8 @@ import requests
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, NotFoundError, NoVhostPermissionsError
 from brokers.rabbitmq.http import response_errors
-from brokers.rabbitmq.http.client import Client, Limits, RequestStats
+from brokers.rabbitmq.http.client import Client, RequestStats
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.structs import Queue
 from tests.support.rabbitmq.brokers import TestBroker

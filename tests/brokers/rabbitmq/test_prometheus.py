@@ -6,7 +6,8 @@ import pytest
 
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
-from brokers.rabbitmq.http.client import Client, Limits, RequestStats
+from brokers.rabbitmq.http.client import Client, RequestStats
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.prometheus.client import Identity, Prometheus, build_metrics_url, identify_nodes
 from tests.support.cases import all_cases
 from tests.support.rabbitmq.brokers import TestBroker

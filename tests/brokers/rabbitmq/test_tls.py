@@ -13,7 +13,7 @@ from brokers.rabbitmq.connect.check import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BadEndpointError, BrokerError, ErrorKind
 from brokers.rabbitmq.http import tls
-from brokers.rabbitmq.http.client import Limits
+from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.management.client import Management
 from tests.support.cases import all_cases
 from tests.support.servers.certificates import CertificatePair, make_certificate, make_server_context
