@@ -422,6 +422,8 @@ LOGGING = {
         # Warren has no access log: a path can contain an invitation's secret.
         "uvicorn.access": {"handlers": [], "propagate": False},
         "kombu": {"level": "WARNING"},
+        # Its debug messages and warnings have the request's path, which can contain a webhook's token.
+        "urllib3": {"level": "ERROR"},
         "django.request": {"level": "ERROR"},
         # These log every step of a graph layout.
         "rust-sugiyama": {"level": "WARNING"},

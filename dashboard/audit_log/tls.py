@@ -7,9 +7,8 @@ from pathlib import Path
 
 from django.conf import settings
 
-from brokers.notifications.channels import outgoing
 from brokers.notifications.channels.base import DeliveryError
-from brokers.rabbitmq.http.tls import load_client_certificate
+from brokers.rabbitmq.http.tls import create_verifying_tls_context, load_client_certificate
 
 CA_FILE, CERT_FILE, KEY_FILE = (f"WARREN_AUDIT_FORWARD_{name}_FILE" for name in ("CA", "CERT", "KEY"))
 
@@ -18,7 +17,7 @@ def build_forwarding_tls_context() -> ssl.SSLContext:
     """Raises DeliveryError if a file is missing or invalid."""
     ca, certificate, key = map(_read_file, (CA_FILE, CERT_FILE, KEY_FILE))
     try:
-        context = outgoing.build_tls_context(ca)
+        context = create_verifying_tls_context(ca)
     except (ssl.SSLError, ValueError):
         raise DeliveryError(f"{CA_FILE} must contain a CA certificate in PEM format.") from None
     try:

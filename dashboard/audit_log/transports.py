@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import socket
-import ssl
 import sys
 from base64 import b64encode
 from collections.abc import Iterator, Sequence
@@ -18,6 +17,7 @@ from django.conf import settings
 
 from brokers.notifications.channels import outgoing
 from brokers.notifications.channels.base import DeliveryError
+from brokers.rabbitmq.http.network_errors import is_certificate_error
 from dashboard.audit_log.syslog import check_connection, send_frames
 from dashboard.audit_log.tls import CA_FILE, build_forwarding_tls_context
 from dashboard.core.config.audit_destination import STDOUT, Destination
@@ -46,7 +46,7 @@ def send_lines(destination: Destination, lines: Sequence[SerializedEntry], failu
         else:
             _post_lines_to_webhook(destination, lines)
     except DeliveryError as error:
-        if isinstance(error.__cause__, ssl.SSLCertVerificationError):
+        if is_certificate_error(error):
             raise DeliveryError(f"{error.detail} Check the receiver's certificate and {CA_FILE}.") from error
         raise
 
@@ -57,7 +57,7 @@ def find_connection_error(destination: Destination) -> str:
         if destination.scheme.startswith("syslog"):
             check_connection(destination)
         elif destination.scheme != STDOUT:
-            tls = build_forwarding_tls_context() if destination.uses_tls else None
+            tls = build_forwarding_tls_context() if destination.uses_tls else ""
             outgoing.check_connection(destination.url, tls, is_from_settings=True)
     except DeliveryError as error:
         return error.detail

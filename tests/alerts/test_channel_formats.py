@@ -53,6 +53,15 @@ def service(monkeypatch: pytest.MonkeyPatch, settings: Any, tmp_path: Path) -> I
         yield receiver
 
 
+def test_oversized_response_from_a_service_is_reported(service: Receiver) -> None:
+    service.answer = status(202, b" " * (2 << 20))
+    pager = services.create_channel("pager", "apprise", {"url": f"pagerduty://{'a' * 32}"})
+    tried = attempt_delivery(pager, MESSAGE, "k")
+    assert not tried.is_delivered
+    assert tried.detail.startswith("Could not reach PagerDuty.")
+    assert tried.detail.endswith("The limit is 1,048,576 bytes.")
+
+
 def test_slack_markup_in_names_is_escaped(service: Receiver) -> None:
     service.answer = status(200, b"ok")
     slack = services.create_channel("slack", "apprise", {"url": "slack://T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ"})

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import hmac
 import json
+import socket
+import threading
 import time
+from contextlib import suppress
+from dataclasses import replace
 from email import message_from_bytes, policy
 from pathlib import Path
 from typing import Any
@@ -109,14 +113,14 @@ def test_slow_and_oversized_responses_are_cut_off(monkeypatch: pytest.MonkeyPatc
         (bad.flood_without_length(big, 500), "returned 500 Whatever"),
         (
             bad.respond_raw(b"HTTP/1.1 200 OK\r\n" + b"X: 1234567\r\n" * 90 + b"X: " + b"y" * 65000 + b"\r\n" * 9),
-            "64 kB",
+            "The limit is 65,536 bytes.",
         ),
         (bad.respond_raw(b"What?\r\n"), "is not HTTP."),
         (bad.reset_connection, "closed the connection without responding."),
     ):
         with bad.misbehaving_server(behaviour) as server, monkeypatch.context() as patched:
             if "0.4 s" in detail:
-                patched.setattr(outgoing, "TOTAL_S", 0.4)
+                patched.setattr(outgoing, "LIMITS", replace(outgoing.LIMITS, total=0.4))
             tried = attempt_delivery(make_webhook(server.url, url=server.url), MESSAGE, KEY)
         assert not tried.is_delivered
         assert not tried.is_refused
@@ -126,6 +130,47 @@ def test_slow_and_oversized_responses_are_cut_off(monkeypatch: pytest.MonkeyPatc
     with bad.misbehaving_server(bad.flood_without_length(big)) as server:
         assert attempt_delivery(make_webhook(url=server.url), MESSAGE, KEY).is_delivered
     assert server.sent < big / 4
+
+
+def test_webhook_connects_to_the_address_that_was_checked(monkeypatch: pytest.MonkeyPatch, settings: Any) -> None:
+    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
+    resolve = socket.getaddrinfo
+    names = []
+
+    def resolve_once(host: str, port: int, **options: Any) -> Any:
+        if options.get("flags") or names:
+            raise socket.gaierror(socket.EAI_NONAME, "unknown")
+        names.append(host)
+        return resolve("127.0.0.1", port, **options)
+
+    with http_receiver() as receiver:
+        channel = make_webhook(url=f"http://localhost.:{receiver.port}/")
+        monkeypatch.setattr(socket, "getaddrinfo", resolve_once)
+        assert attempt_delivery(channel, MESSAGE, KEY).is_delivered
+    assert names == ["localhost."]
+
+
+def test_token_in_a_webhook_url_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("DEBUG")
+    with bad.misbehaving_server(bad.respond_raw(b"HTTP/1.1 200 OK\r\nnot a header\r\n\r\n")) as server:
+        assert attempt_delivery(make_webhook(url=f"{server.url}/hush"), MESSAGE, KEY).is_delivered
+    assert "hush" not in caplog.text
+
+
+@all_cases(
+    ("header", "delay_ms"),
+    [
+        ("3", 3000),
+        ("999999", 3_600_000),
+        ("Wed, 21 Oct 2015 07:28:00 GMT", 1000),
+        ("Wed, 21 Oct 9999 07:28:00 GMT", 3_600_000),
+        ("Wed, 21 Oct 99999999999999999999 07:28:00 GMT", 0),
+        ("soon", 0),
+        ("", 0),
+    ],
+)
+def test_retry_after_is_limited_and_ignored_if_invalid(header: str, delay_ms: int) -> None:
+    assert outgoing.parse_retry_after(header) == delay_ms
 
 
 def test_webhook_does_not_follow_redirects() -> None:
@@ -188,10 +233,22 @@ def test_email_over_tls_requires_a_trusted_certificate(security: str, tmp_path: 
 
 
 def test_missing_smtp_greeting_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(outgoing, "TOTAL_S", 3.0)
+    monkeypatch.setattr(outgoing, "LIMITS", replace(outgoing.LIMITS, total=3.0))
     with bad.misbehaving_server(bad.never_respond, hears=b"") as server:
         tried = attempt_delivery(services.create_channel("mail", "email", {**MAIL, "port": server.port}), MESSAGE, KEY)
         assert tried.detail == f"127.0.0.1:{server.port} timed out."
+
+
+def test_endless_smtp_greeting_is_cut_off() -> None:
+    def greet(listener: socket.socket) -> None:
+        with listener.accept()[0] as client, suppress(OSError):  # until Warren hangs up
+            while True:
+                client.sendall(b"220-Hello\r\n" * 1000)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=greet, args=(listener,), daemon=True).start()
+        channel = services.create_channel("mail", "email", {**MAIL, "port": listener.getsockname()[1]})
+        assert attempt_delivery(channel, MESSAGE, KEY).detail == "The response is larger than 64 kB."
 
 
 def test_alertmanager_gets_one_labeled_alert_per_object() -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import socket
+from dataclasses import replace
 from ipaddress import ip_address
 
 import pytest
 from apprise.plugins.pushover import NotifyPushover
 
 from brokers.core.outbound_proxy.config import NO_PROXY, PROXY, TRUSTED_DOMAINS, configure_proxy, get_proxy_for
+from brokers.notifications.channels import outgoing
 from brokers.notifications.channels.address_guard import parse_networks
 from brokers.notifications.channels.alertmanager.settings import Alertmanager
 from brokers.notifications.channels.alertmanager.transport import send_to_alertmanager
@@ -30,6 +32,7 @@ from dashboard.problems.system.heartbeat import beat
 from tests.alerts.receivers import http_receiver, status
 from tests.support.servers.certificates import make_certificate, make_server_context
 from tests.support.servers.network_servers import tinyproxy
+from tests.support.simulated import misbehaving as bad
 
 pytestmark = pytest.mark.django_db
 
@@ -167,8 +170,10 @@ def test_address_guard_applies_behind_the_proxy(proxy, send, settings, monkeypat
         assert "WARREN_NOTIFY_NETWORKS" in send("webhook", host)
     # The test's own receiver stands in for a metadata service.
     monkeypatch.setattr(deadline_sockets, "_CREDENTIALS", {ip_address("127.0.0.1")})
-    for sender in ("webhook", "oauth"):
+    settings.WARREN_NOTIFY_NETWORKS = parse_networks("127.0.0.1")
+    for sender in ("webhook", "apprise", "oauth"):
         assert "cloud metadata service" in send(sender)
+    assert "is not responding" in send("oidc")
     assert "Request (file" not in proxy.log
 
 
@@ -184,6 +189,16 @@ def test_name_that_only_the_proxy_resolves_must_be_allowed(proxy, receiver, send
     assert len(receiver.requests) == len(SENDERS) - 2
     configure_proxy(build_url(proxy), domains="localhost")
     assert "returned 200" in send("webhook", "localhost")
+
+
+@pytest.mark.parametrize("scheme", ["https"])
+def test_slow_tunnel_is_abandoned_at_the_deadline(send, monkeypatch):
+    monkeypatch.setattr(outgoing, "LIMITS", replace(outgoing.LIMITS, total=0.5))
+    with bad.misbehaving_server(bad.drip_headers) as slow:
+        configure_proxy(slow.url)
+        for sender in ("webhook", "apprise"):
+            assert f"not responding. Check the proxy and {PROXY}" in send(sender)
+    assert slow.sent < 300
 
 
 def test_exceptions_match_whole_labels_and_networks():

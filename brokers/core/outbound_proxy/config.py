@@ -47,11 +47,8 @@ class OutboundProxy:
     def url(self) -> str:
         return f"http://[{self.host}]:{self.port}" if ":" in self.host else f"http://{self.host}:{self.port}"
 
-    def describe_failure(self, host: str, cause: BaseException | int) -> str:
-        """Explain the proxy's HTTP status, or an exception from connecting to `host` through the proxy."""
-        # http.client and urllib3 report the status only in their message.
-        tunnel = re.search(r"Tunnel connection failed: (\d{3})", str(cause))
-        status = cause if isinstance(cause, int) else int(tunnel[1]) if tunnel else None
+    def describe_failure(self, host: str, status: int | None) -> str:
+        """Explain the proxy's HTTP status for a request to `host`. The status is None if the proxy didn't respond."""
         if status is None:
             return f"The proxy {self.url} is not responding. Check the proxy and {PROXY}."
         if status in {401, 407}:
@@ -75,8 +72,8 @@ def configure_proxy(url: str = "", no_proxy: str = "", domains: str = "") -> Out
     return _configured
 
 
-def is_proxy_configured() -> bool:
-    return _configured is not None
+def get_configured_proxy() -> OutboundProxy | None:
+    return _configured
 
 
 def get_proxy_for(url: str) -> OutboundProxy | None:

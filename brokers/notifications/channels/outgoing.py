@@ -1,8 +1,7 @@
 """Makes the network connections that deliver notifications.
 
 Each request is limited to ten seconds and 64 kB of response data, and may only go to an allowed IP address. To keep
-that restriction from being bypassed, the hostname is resolved only once, and redirects are ignored. See `proxy_guard`
-for requests through the outbound proxy.
+that restriction from being bypassed, the hostname is resolved only once, and redirects are ignored.
 """
 
 from __future__ import annotations
@@ -10,33 +9,26 @@ from __future__ import annotations
 import re
 import socket
 import ssl
-import threading
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from email.utils import parsedate_to_datetime
-from http.client import HTTPConnection, HTTPException, HTTPResponse
-from typing import Any
 from urllib.parse import urlsplit
 
-from django.conf import settings
+from urllib3 import BaseHTTPResponse, Retry
+from urllib3.exceptions import HTTPError, InvalidHeader
 
 from brokers.core import clock
-from brokers.core.outbound_proxy.config import OutboundProxy, get_proxy_for
-from brokers.notifications.channels.address_guard import explain_why_address_is_blocked
+from brokers.core.outbound_proxy.config import get_proxy_for
 from brokers.notifications.channels.base import DeliveryError
-from brokers.notifications.channels.proxy_guard import check_proxied_url
-from brokers.rabbitmq.endpoint import bracket_ipv6, format_host_port
-from brokers.rabbitmq.errors import truncate_as_single_line
-from brokers.rabbitmq.http.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
+from brokers.notifications.channels.receiver_guard import ReceiverGuard
+from brokers.rabbitmq.endpoint import format_host_port
+from brokers.rabbitmq.errors import BadEndpointError, BrokerError, truncate_as_single_line
+from brokers.rabbitmq.http.deadline_sockets import CALL, TooLargeError, connect_socket, resolve_host
 from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.http.session import Limits, Session
 from brokers.rabbitmq.http.tls import create_verifying_tls_context
 
-TOTAL_S = 10.0
-CONNECT_S = 5.0
-MOST_BYTES = 64 * 1024
-# Python 3.14 reads ahead by 128 kB, which would exceed the limit before the status is parsed.
-_READ_BYTES = 8 * 1024
+LIMITS = Limits(connect=5.0, read=10.0, total=10.0, max_bytes=64 * 1024)
 # The longest Retry-After delay that is honored.
 LONGEST_PAUSE_S = 3600.0
 # How much of an error response's body is read for the error message.
@@ -45,43 +37,19 @@ _REASON_BYTES = 2000
 _WEB_PAGE = re.compile(rb"<(!doctype html|html|head|body|form|meta|script|title)\b", re.IGNORECASE)
 
 
-class _ResponseSizeLimit(threading.local):
-    """Tracks how many response bytes the current thread may still read."""
-
-    left = MOST_BYTES
-
-    def count_received_bytes(self, got: int) -> int:
-        self.left -= got
-        if self.left < 0:
-            raise DeliveryError(f"The response is larger than {MOST_BYTES // 1024} kB.")
-        return got
-
-
-_ANSWER = _ResponseSizeLimit()
-
-
-class _Socket(DeadlineSocket):
-    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
-        return _ANSWER.count_received_bytes(super().recv_into(memoryview(buffer)[:_READ_BYTES], *args, **kwargs))
-
-
-class _TLSSocket(DeadlineSSLSocket):
-    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
-        return _ANSWER.count_received_bytes(super().recv_into(memoryview(buffer)[:_READ_BYTES], *args, **kwargs))
-
-
 @contextmanager
 def enforce_request_limits(url: str) -> Iterator[None]:
-    """Apply the time and size limits within the block, and convert network errors to DeliveryError.
+    """Apply the time and size limits to an SMTP or syslog connection, and convert network errors to DeliveryError.
 
     `url` is only used in error messages.
     """
     began = clock.monotonic()
-    CALL.begin(TOTAL_S, TOTAL_S)
-    _ANSWER.left = MOST_BYTES
+    CALL.begin(LIMITS.read, LIMITS.total, LIMITS.max_bytes)
     try:
         yield
-    except (OSError, HTTPException) as error:
+    except TooLargeError:
+        raise DeliveryError(f"The response is larger than {LIMITS.max_bytes // 1024} kB.") from None
+    except OSError as error:
         raise DeliveryError(translate_network_error(error, url, clock.monotonic() - began).detail) from error
 
 
@@ -90,25 +58,11 @@ def open_socket(host: str, port: int) -> socket.socket:
 
     Raises OSError, or DeliveryError if the host's IP addresses are not allowed.
     """
-    addresses = resolve_host(host.strip("[]"), port, min(CONNECT_S, CALL.get_remaining_seconds()))
-    ips = [str(address[0]) for _, address in addresses]
-    refusals = [explain_why_address_is_blocked(ip, settings.WARREN_NOTIFY_NETWORKS, ips) for ip in ips]
-    allowed = [address for address, why in zip(addresses, refusals, strict=True) if not why]
-    if not allowed:
-        raise DeliveryError(
-            f"Nothing was sent to {host}: {next(iter(refusals), 'the hostname does not resolve.')}", refused=True
-        )
+    addresses = resolve_host(host.strip("[]"), port, min(LIMITS.connect, CALL.get_remaining_seconds()))
     try:
-        return connect_socket(allowed, CONNECT_S, _Socket)
+        return connect_socket(ReceiverGuard().select_addresses(host, addresses), LIMITS.connect)
     except TimeoutError as error:
         raise DeliveryError(f"The connection to {host} on port {port} timed out.") from error
-
-
-def build_tls_context(ca_pem: str = "") -> ssl.SSLContext:
-    """Return a TLS context that always verifies certificates. Raises SSLError if `ca_pem` is invalid."""
-    tls = create_verifying_tls_context(ca_pem)
-    tls.sslsocket_class = _TLSSocket
-    return tls
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,14 +77,10 @@ class ReceiverResponse:
     is_web_page: bool = False
 
 
-def check_connection(url: str, tls: ssl.SSLContext | None, *, is_from_settings: bool = False) -> None:
+def check_connection(url: str, tls: str | ssl.SSLContext = "", *, is_from_settings: bool = False) -> None:
     """Connect to a URL like `post`, without sending a request. Raises DeliveryError."""
-    parts, proxy = urlsplit(url), get_proxy_for(url)
-    with enforce_request_limits(url):
-        if proxy:
-            check_proxied_url(url, proxy, is_from_settings=is_from_settings)
-        with closing(_GuardedConnection(parts.hostname or "", parts.port, tls, proxy)) as connection:
-            connection.connect()
+    with _open_session(tls, is_from_settings=is_from_settings) as session:
+        session.check_connection(url)
 
 
 def post(
@@ -138,31 +88,37 @@ def post(
 ) -> ReceiverResponse:
     """Send a POST request and return the response, whatever its status. Raises DeliveryError.
 
-    `tls` is either CA certificates in PEM format or a context from `build_tls_context`. `is_from_settings` means that
-    the URL comes from the environment, so no member chose it.
+    `tls` is either CA certificates in PEM format or a TLS context. `is_from_settings` means that the URL comes from the
+    environment, so no member chose it.
     """
-    parts, proxy = urlsplit(url), get_proxy_for(url)
-    with enforce_request_limits(url):
-        if proxy:
-            check_proxied_url(url, proxy, is_from_settings=is_from_settings)
-        context = None if parts.scheme != "https" else build_tls_context(tls) if isinstance(tls, str) else tls
-        connection = _GuardedConnection(parts.hostname or "", parts.port, context, proxy)
-        try:
-            path = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
-            if proxy and not context:
-                path, headers = f"http://{connection.authority.removesuffix(':80')}{path}", {**headers, **proxy.headers}
-            connection.request("POST", path, body, {"User-Agent": "Warren", **headers, "Connection": "close"})
-            response = connection.getresponse()
-            if proxy and response.status == 407:
-                raise DeliveryError(proxy.describe_failure(connection.host, response.status))
-            is_html = "html" in response.getheader("Content-Type", "").lower()
-            text = _read_body_excerpt(response) if is_html or response.status >= 300 else b""
-            excerpt = truncate_as_single_line(text.decode(errors="replace"), 200)
-            location, retry_after = response.getheader("Location", ""), response.getheader("Retry-After", "")
-            reason, is_web_page = truncate_as_single_line(response.reason, 60), bool(_WEB_PAGE.search(text))
-            return ReceiverResponse(response.status, reason, excerpt, location, retry_after, is_web_page)
-        finally:
-            connection.close()
+    # `requests` rejects a value that starts with a space.
+    sent = {"Accept-Encoding": "identity"} | {name: value.strip() for name, value in headers.items()}
+    with (
+        _open_session(tls, is_from_settings=is_from_settings) as session,
+        session.post(url, data=body, headers=sent, stream=True) as response,
+    ):
+        is_html = "html" in response.headers.get("Content-Type", "").lower()
+        text = _read_body_excerpt(response.raw) if is_html or response.status_code >= 300 else b""
+    return ReceiverResponse(
+        status=response.status_code,
+        reason=truncate_as_single_line(response.reason, 60),
+        text=truncate_as_single_line(text.decode(errors="replace"), 200),
+        location=response.headers.get("Location", ""),
+        retry_after=response.headers.get("Retry-After", ""),
+        is_web_page=bool(_WEB_PAGE.search(text)),
+    )
+
+
+@contextmanager
+def _open_session(tls: str | ssl.SSLContext, *, is_from_settings: bool) -> Iterator[Session]:
+    def get_tls_context() -> ssl.SSLContext:
+        return create_verifying_tls_context(tls) if isinstance(tls, str) else tls
+
+    try:
+        with Session(LIMITS, get_tls_context=get_tls_context, guard=ReceiverGuard(is_from_settings)) as session:
+            yield session
+    except BrokerError as error:
+        raise DeliveryError(error.detail, refused=isinstance(error, BadEndpointError)) from error
 
 
 def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web_page: bool = False) -> str:
@@ -194,62 +150,19 @@ def is_permanent_failure(status: int) -> bool:
 
 
 def parse_retry_after(retry_after: str) -> int:
-    """Convert a `Retry-After` header (seconds or a date) to a delay in milliseconds."""
-    if retry_after.strip().isdecimal():
-        seconds = float(retry_after)
-    else:
-        try:
-            seconds = parsedate_to_datetime(retry_after).timestamp() - clock.now_s()
-        except (ValueError, TypeError):
-            return 0
+    """Convert a `Retry-After` header (seconds or a date) to a delay in milliseconds, or 0 if it is invalid."""
+    try:
+        seconds = Retry().parse_retry_after(retry_after)
+    except (InvalidHeader, ValueError, OverflowError):
+        return 0
     return int(min(max(seconds, 1.0), LONGEST_PAUSE_S) * 1000)
 
 
-def _read_body_excerpt(response: Any) -> bytes:
+def _read_body_excerpt(response: BaseHTTPResponse) -> bytes:
     excerpt = b""
-    with suppress(OSError, HTTPException, DeliveryError):  # the status is enough
+    with suppress(HTTPError, TooLargeError):  # the status is enough
         excerpt = response.read1(_REASON_BYTES)
         # A web page's first chunk can be only whitespace or a comment.
         while response.status < 300 and (more := response.read1(_REASON_BYTES)):
             excerpt += more
     return excerpt
-
-
-class _GuardedConnection(HTTPConnection):
-    """An HTTP connection that only connects to allowed IP addresses."""
-
-    def __init__(
-        self, host: str, port: int | None, secured: ssl.SSLContext | None, proxy: OutboundProxy | None
-    ) -> None:
-        self.default_port = 443 if secured else 80
-        super().__init__(host, port or self.default_port)
-        self._secured, self._proxy = secured, proxy
-
-    @property
-    def authority(self) -> str:
-        try:
-            return f"{bracket_ipv6(self.host.encode('idna').decode())}:{self.port}"
-        except UnicodeError:
-            raise DeliveryError("The URL's host name is invalid.", refused=True) from None
-
-    def connect(self) -> None:
-        if self._proxy:
-            self._connect_to_proxy(self._proxy)
-        else:
-            self.sock = open_socket(self.host, self.port)
-        if self._secured:
-            self.sock = self._secured.wrap_socket(self.sock, server_hostname=self.host)
-
-    def _connect_to_proxy(self, proxy: OutboundProxy) -> None:
-        try:
-            self.sock = connect_socket(resolve_host(proxy.host, proxy.port, CONNECT_S), CONNECT_S, _Socket)
-            if not self._secured:
-                return
-            headers = "".join(f"{name}: {value}\r\n" for name, value in proxy.headers.items())
-            self.sock.sendall(f"CONNECT {self.authority} HTTP/1.1\r\nHost: {self.authority}\r\n{headers}\r\n".encode())
-            with HTTPResponse(self.sock, method="CONNECT") as response:
-                response.begin()
-        except (OSError, HTTPException) as error:
-            raise DeliveryError(proxy.describe_failure(self.host, error)) from error
-        if response.status != 200:
-            raise DeliveryError(proxy.describe_failure(self.host, response.status))

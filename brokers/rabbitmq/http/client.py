@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import re
 import time
-import zlib
 from base64 import b64encode
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from functools import lru_cache, partial
-from io import BytesIO
+from dataclasses import dataclass, field, replace
+from functools import cache, lru_cache, partial
 from urllib.parse import urljoin, urlsplit
 
-import requests
-from urllib3.exceptions import HTTPError
-from urllib3.response import BaseHTTPResponse
-
-from brokers.core.outbound_proxy.config import get_proxy_for
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
-from brokers.rabbitmq.errors import ErrorKind, ResponseError
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
 from brokers.rabbitmq.http.deadline_sockets import CALL
-from brokers.rabbitmq.http.network_errors import is_connection_reset, translate_network_error
+from brokers.rabbitmq.http.network_errors import is_connection_reset
 from brokers.rabbitmq.http.oauth import OAuthClient, request_token
-from brokers.rabbitmq.http.session import Limits, open_session
+from brokers.rabbitmq.http.session import Limits, Session
+from brokers.rabbitmq.http.tls import create_broker_tls_context
 from brokers.rabbitmq.http.token_cache import TokenCache
 
-_CHUNK = 1 << 18
 _REDIRECTS = {301, 302, 303, 307, 308}
 # RabbitMQ also returns 401 for a missing permission. These reasons mean that the sign-in itself failed.
 _SIGN_IN_FAILED = re.compile(rb"Not_Authorized|Login failed|^$")
@@ -82,7 +75,12 @@ class Client:
     ) -> None:
         self.endpoint = endpoint
         self.limits = limits or Limits()
-        self._session = open_session(endpoint, proxied=proxied)
+        # Loading the system's CA certificates takes 20 ms of CPU, so it waits for the first TLS connection.
+        get_tls_context = cache(partial(create_broker_tls_context, endpoint))
+        if endpoint.ca_pem or endpoint.client_cert_pem:
+            # An invalid certificate must fail before any request.
+            get_tls_context()
+        self._session = Session(self.limits, get_tls_context=get_tls_context, use_proxy=proxied)
         self._signed_in = signed_in
         self._tokens = get_token_cache(endpoint.oauth_client) if signed_in and endpoint.oauth_client else None
 
@@ -131,7 +129,7 @@ class Client:
         closed.
         """
         limits = limits or self.limits
-        sent = {"User-Agent": "Warren", "Accept": accept, "Accept-Encoding": "gzip" if packed else "identity"}
+        sent = {"Accept": accept, "Accept-Encoding": "gzip" if packed else "identity"}
         if body is not None:
             sent["Content-Type"] = "application/json"
         sent |= headers or {}
@@ -152,11 +150,8 @@ class Client:
     ) -> BrokerResponse:
         sent = headers | {"Authorization": f"Bearer {token}"} if token else headers
         began = time.perf_counter()
-        CALL.begin(limits.read, limits.total)
         for _ in range(4):
-            answer = _send_with_retry(
-                partial(self._send_once, method, url, body, sent, limits, began), method, url, began
-            )
+            answer = _send_with_retry(partial(self._send_once, method, url, body, sent, limits, began), method)
             if answer.status not in _REDIRECTS or not answer.location:
                 return answer
             url = _resolve_same_origin_redirect(url, answer.location, answer.status)
@@ -171,96 +166,28 @@ class Client:
     def _send_once(
         self, method: str, url: str, body: bytes | None, headers: dict[str, str], limits: Limits, began: float
     ) -> BrokerResponse:
-        response = self._session.request(
-            method,
-            url,
-            data=body,
-            headers=headers,
-            timeout=(limits.connect, limits.read),
-            allow_redirects=False,
-            stream=True,
-        )
-        raw: BaseHTTPResponse = response.raw
-        try:
-            content, wire_bytes = _read_body(raw, url, limits.max_bytes)
-            raw.release_conn()
-        except BaseException:
-            # The rest of the body is unread, so the connection can't be reused.
-            raw.close()
-            raise
+        # Redirects and the retry share one deadline.
+        remaining = replace(limits, total=began + limits.total - time.perf_counter())
+        response = self._session.request(method, url, data=body, headers=headers, limits=remaining)
         return BrokerResponse(
             status=response.status_code,
-            body=content,
+            body=response.content,
             content_type=response.headers.get("Content-Type", ""),
             seconds=time.perf_counter() - began,
-            wire_bytes=wire_bytes,
+            wire_bytes=response.raw.wire_bytes,
             url=url,
             location=response.headers.get("Location", ""),
         )
 
 
-def _send_with_retry(send: Callable[[], BrokerResponse], method: str, url: str, began: float) -> BrokerResponse:
+def _send_with_retry(send: Callable[[], BrokerResponse], method: str) -> BrokerResponse:
     """Send a request, retrying a GET once if the broker had closed the pooled connection. Raises BrokerError."""
     try:
         return send()
-    except (requests.RequestException, HTTPError, OSError) as error:
+    except BrokerError as error:
         if method != "GET" or CALL.connected or not is_connection_reset(error):
-            raise translate_network_error(error, url, time.perf_counter() - began) from error
-    try:
-        return send()
-    except (requests.RequestException, HTTPError, OSError) as error:
-        raise translate_network_error(error, url, time.perf_counter() - began) from error
-
-
-def _read_body(raw: BaseHTTPResponse, url: str, max_bytes: int) -> tuple[bytes, int]:
-    """Read a response body, and return the decompressed content and the number of bytes transferred.
-
-    Raises BrokerError if the body is too large or truncated. Network errors are left for the caller to handle.
-    """
-    announced = _parse_content_length(raw.headers.get("Content-Length", ""))
-    if announced > max_bytes:
-        raise _build_size_limit_error(url, max_bytes, f"announced {announced:,} bytes")
-    coding = raw.headers.get("Content-Encoding", "").strip().lower()
-    unpack = zlib.decompressobj(31) if coding in {"gzip", "x-gzip"} else None
-    # BytesIO returns its buffer without copying it. Joining chunks would double the memory for a large response.
-    content = BytesIO()
-    wire_bytes = size = 0
-    for chunk in raw.stream(_CHUNK, decode_content=False):
-        wire_bytes += len(chunk)
-        if unpack is not None:
-            try:
-                chunk = unpack.decompress(chunk, max_bytes + 1 - size)  # noqa: PLW2901
-            except zlib.error:
-                raise _build_incomplete_response_error(url, "the gzip data is corrupt") from None
-        size += len(chunk)
-        if size > max_bytes or wire_bytes > max_bytes:
-            raise _build_size_limit_error(url, max_bytes, "sent too much data")
-        content.write(chunk)
-        CALL.get_remaining_seconds()
-    if unpack is not None and wire_bytes and not unpack.eof:
-        raise _build_incomplete_response_error(url, "the gzip data is truncated")
-    return content.getvalue(), wire_bytes
-
-
-def _parse_content_length(text: str) -> int:
-    """Parse a Content-Length header, or return 0 if it is invalid. Only the first 18 digits are read."""
-    return int(text[:18]) if text.isascii() and text.isdecimal() else 0
-
-
-def _build_size_limit_error(url: str, max_bytes: int, how: str) -> ResponseError:
-    return ResponseError(
-        ErrorKind.TOO_LARGE,
-        f"{format_host_port(url)} {how}. The limit is {max_bytes:,} bytes.",
-        "Check that the URL points to RabbitMQ, and check any proxy in between.",
-    )
-
-
-def _build_incomplete_response_error(url: str, why: str) -> ResponseError:
-    return ResponseError(
-        ErrorKind.TRUNCATED,
-        f"The response from {format_host_port(url)} is incomplete: {why}.",
-        "Check whether a proxy is truncating responses or the node is restarting.",
-    )
+            raise
+    return send()
 
 
 def _resolve_same_origin_redirect(url: str, location: str, status: int) -> str:
@@ -295,7 +222,7 @@ def get_token_cache(client: OAuthClient) -> TokenCache:
     def send_token_request(headers: Mapping[str, str], form: bytes) -> tuple[int, bytes]:
         parts = urlsplit(client.url)
         endpoint = Endpoint(f"{parts.scheme}://{parts.netloc}", ca_pem=client.ca_pem)
-        with Client(endpoint, _TOKEN_LIMITS, proxied=get_proxy_for(client.url) is not None) as provider:
+        with Client(endpoint, _TOKEN_LIMITS, proxied=True) as provider:
             answer = provider.request("POST", client.url, body=form, headers=headers)
         return answer.status, answer.body
 

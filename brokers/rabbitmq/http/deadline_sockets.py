@@ -1,7 +1,7 @@
-"""Sockets that enforce an overall deadline on DNS lookups, connects, reads and writes.
+"""Sockets that enforce an overall deadline on DNS lookups, connects, reads and writes, and a limit on received bytes.
 
-A read timeout alone doesn't bound a request, because a server that sends one byte per second never triggers it.
-Instead, each thread stores the deadline of its current request, and no socket operation waits beyond that deadline.
+`requests` has only a read timeout, which a server that sends one byte per second never triggers. Instead, each thread
+stores the deadline of its current request, and no socket operation waits beyond that deadline.
 """
 
 from __future__ import annotations
@@ -11,19 +11,17 @@ import ipaddress
 import os
 import socket
 import ssl
+import sys
 import threading
+from collections.abc import Callable
 from typing import Any, TypeAlias
-
-from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, PoolManager
-from urllib3.connection import HTTPConnection, HTTPSConnection
-from urllib3.exceptions import ConnectTimeoutError, NameResolutionError, NewConnectionError
 
 from brokers.core import clock
 
 Address: TypeAlias = tuple[socket.AddressFamily, tuple[Any, ...]]
 
 
-# Cloud metadata addresses, which serve instance credentials. No broker or notification receiver uses them.
+# Cloud metadata addresses, which serve instance credentials. No server that Warren calls uses them.
 _CREDENTIALS = frozenset(
     map(
         ipaddress.ip_address,
@@ -35,17 +33,25 @@ _CREDENTIALS = frozenset(
 )
 
 
+class TooLargeError(Exception):
+    """A response exceeds the size limit. This isn't an OSError, which libraries would report as a lost connection."""
+
+
 class RequestDeadline(threading.local):
-    """The deadline of the current thread's request, and whether the request opened a new connection."""
+    """The deadline and size limit of the current thread's request, and whether the request opened a new connection."""
 
     ends_at: float = float("inf")
     read_timeout: float = 60.0
+    max_bytes: int = sys.maxsize
+    received_bytes: int = 0
     connected: bool = False
 
-    def begin(self, read_timeout: float, total_timeout: float) -> None:
+    def begin(self, read_timeout: float, total_timeout: float, max_bytes: int = sys.maxsize) -> None:
         """Start the deadline for a new request. Both timeouts are in seconds."""
         self.ends_at = clock.monotonic() + total_timeout
         self.read_timeout = read_timeout
+        self.max_bytes = max_bytes
+        self.received_bytes = 0
         self.connected = False
 
     def get_remaining_seconds(self) -> float:
@@ -59,6 +65,16 @@ class RequestDeadline(threading.local):
         """Return the timeout for the next socket operation. Raises TimeoutError if the deadline has passed."""
         return min(self.read_timeout, self.get_remaining_seconds())
 
+    def receive(self, recv_into: Callable[..., int], buffer: Any, *args: Any, **kwargs: Any) -> int:
+        """Call a socket's `recv_into`. Raises TooLargeError if the size limit has been reached."""
+        allowed = self.max_bytes - self.received_bytes
+        if allowed <= 0:
+            raise TooLargeError
+        # Reading ahead must not fail a response whose needed part is within the limit.
+        size = recv_into(memoryview(buffer)[:allowed], *args, **kwargs)
+        self.received_bytes += size
+        return size
+
 
 CALL = RequestDeadline()
 
@@ -66,9 +82,9 @@ CALL = RequestDeadline()
 class DeadlineSocket(socket.socket):
     """A TCP socket whose reads and writes time out at the current request's deadline."""
 
-    def recv_into(self, *args: Any, **kwargs: Any) -> int:
+    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
         self.settimeout(CALL.get_socket_timeout())
-        return super().recv_into(*args, **kwargs)
+        return CALL.receive(super().recv_into, buffer, *args, **kwargs)
 
     def sendall(self, *args: Any, **kwargs: Any) -> None:
         self.settimeout(CALL.get_socket_timeout())
@@ -78,9 +94,9 @@ class DeadlineSocket(socket.socket):
 class DeadlineSSLSocket(ssl.SSLSocket):
     """A TLS socket whose handshake, reads and writes time out at the current request's deadline."""
 
-    def recv_into(self, *args: Any, **kwargs: Any) -> int:
+    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
         self.settimeout(CALL.get_socket_timeout())
-        return super().recv_into(*args, **kwargs)
+        return CALL.receive(super().recv_into, buffer, *args, **kwargs)
 
     def sendall(self, *args: Any, **kwargs: Any) -> None:
         self.settimeout(CALL.get_socket_timeout())
@@ -137,9 +153,7 @@ def is_cloud_metadata_address(address: str) -> bool:
     return (getattr(ip, "ipv4_mapped", None) or ip) in _CREDENTIALS
 
 
-def connect_socket(
-    addresses: list[Address], timeout: float, socket_class: type[DeadlineSocket] = DeadlineSocket
-) -> DeadlineSocket:
+def connect_socket(addresses: list[Address], timeout: float) -> DeadlineSocket:
     """Try each address in turn, and return the first socket that connects.
 
     Addresses of cloud metadata services are never tried. If every attempt fails, the last OSError is raised.
@@ -149,7 +163,7 @@ def connect_socket(
         if is_cloud_metadata_address(str(address[0])):
             last = OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
             continue
-        sock = socket_class(family, socket.SOCK_STREAM)
+        sock = DeadlineSocket(family, socket.SOCK_STREAM)
         try:
             sock.settimeout(min(timeout, CALL.get_remaining_seconds()))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -160,55 +174,3 @@ def connect_socket(
         else:
             return sock
     raise last
-
-
-def open_socket(connection: HTTPConnection) -> DeadlineSocket:
-    """Open the socket for a urllib3 connection, converting failures to urllib3's exceptions."""
-    CALL.connected = True
-    timeout = connection.timeout if isinstance(connection.timeout, (int, float)) else 10.0
-    try:
-        addresses = resolve_host(
-            connection.host.strip("[]"), connection.port or 0, min(timeout, CALL.get_remaining_seconds())
-        )
-        return connect_socket(addresses, timeout)
-    except socket.gaierror as error:
-        raise NameResolutionError(connection.host, connection, error) from error
-    except TimeoutError as error:
-        raise ConnectTimeoutError(connection, f"connecting to {connection.host} timed out") from error
-    except OSError as error:
-        raise NewConnectionError(connection, str(error)) from error
-
-
-class DeadlineConnection(HTTPConnection):
-    """An HTTP connection that uses a deadline socket."""
-
-    def _new_conn(self) -> socket.socket:
-        return open_socket(self)
-
-
-class DeadlineTLSConnection(HTTPSConnection):
-    """An HTTPS connection that times out at the current request's deadline."""
-
-    def _new_conn(self) -> socket.socket:
-        return open_socket(self)
-
-
-class _Pool(HTTPConnectionPool):
-    ConnectionCls = DeadlineConnection
-
-
-class _TLSPool(HTTPSConnectionPool):
-    ConnectionCls = DeadlineTLSConnection
-
-    def _validate_conn(self, conn: Any) -> None:
-        # Skip the warning that urllib3 logs on every unverified request. The connection test shows it once instead.
-        if conn.is_closed:
-            conn.connect()
-
-
-class DeadlinePools(PoolManager):
-    """A urllib3 pool manager whose connections use deadline sockets."""
-
-    def __init__(self, **settings: Any) -> None:
-        super().__init__(**settings)
-        self.pool_classes_by_scheme = {"http": _Pool, "https": _TLSPool}

@@ -10,13 +10,7 @@ from http.client import BadStatusLine, HTTPException
 from http.client import IncompleteRead as HalfRead
 from urllib.parse import urlsplit
 
-from urllib3.exceptions import (
-    ConnectTimeoutError,
-    IncompleteRead,
-    InvalidChunkLength,
-    NameResolutionError,
-    NewConnectionError,
-)
+from urllib3.exceptions import ConnectTimeoutError, IncompleteRead, InvalidChunkLength, NewConnectionError
 
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError, UnreachableError
@@ -53,6 +47,11 @@ def is_connection_reset(error: BaseException) -> bool:
     return any(isinstance(cause, (*_RESET, ssl.SSLEOFError)) for cause in causes)
 
 
+def is_certificate_error(error: BaseException) -> bool:
+    """Return whether the server's certificate could not be verified."""
+    return any(isinstance(cause, ssl.SSLCertVerificationError) for cause in _iter_causes(error))
+
+
 def _translate_connect_error(causes: list[BaseException], address: str, host: str) -> UnreachableError | None:
     for cause in causes:
         if isinstance(cause, socket.gaierror) and cause.errno == socket.EAI_AGAIN:
@@ -62,7 +61,7 @@ def _translate_connect_error(causes: list[BaseException], address: str, host: st
                 f"Check this machine's DNS: getent hosts {host}",
             )
     for cause in causes:
-        if isinstance(cause, NameResolutionError | socket.gaierror):
+        if isinstance(cause, socket.gaierror):
             return UnreachableError(
                 ErrorKind.DNS,
                 f"The host name {host} can't be resolved.",

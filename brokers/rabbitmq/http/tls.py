@@ -41,6 +41,7 @@ def create_verifying_tls_context(ca_pem: str = "") -> ssl.SSLContext:
     ssl_context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     # An intermediate CA is enough as the trust anchor.
     ssl_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    ssl_context.sslsocket_class = DeadlineSSLSocket
     return ssl_context
 
 
@@ -60,7 +61,6 @@ def create_broker_tls_context(endpoint: Endpoint) -> ssl.SSLContext:
             load_client_certificate(ssl_context, endpoint.client_cert_pem, endpoint.client_key_pem)
         except (ValueError, OSError) as error:
             raise _build_invalid_pem_error("The client certificate and key", error) from None
-    ssl_context.sslsocket_class = DeadlineSSLSocket
     return ssl_context
 
 

@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 import requests
 from allauth.socialaccount.adapter import DefaultSocialAccountAdapter
 
-from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.rabbitmq.errors import BrokerError, ErrorKind, TLSError
+from brokers.rabbitmq.http.session import Limits, ProxyError, Session
 from dashboard.accounts.sso.claims import SsoError
 
-# For connecting and for reading.
-_TIMEOUT_S = (4, 8)
+LIMITS = Limits(connect=4.0, read=8.0, total=15.0, max_bytes=4 * 1024 * 1024)
 
 
 class ProviderDownError(SsoError):
@@ -40,24 +40,18 @@ class RejectedError(SsoError):
         super().__init__(f"The identity provider returned {detail} for {urlsplit(response.url).path}.")
 
 
-class ProviderSession(ProxySession):
-    """A `requests` session that raises SsoError if a request to the identity provider fails."""
+class ProviderSession(Session):
+    """Raises SsoError if a request fails. The provider's URL is a server setting, so private addresses are allowed."""
+
+    def __init__(self) -> None:
+        super().__init__(LIMITS, follow_redirects=True)
 
     def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> requests.Response:
-        """Send a request. Only GET requests follow redirects, because POST requests contain the client secret."""
         host = urlsplit(url).netloc.rpartition("@")[2]
-        kwargs |= {"timeout": _TIMEOUT_S, "allow_redirects": method == "GET"}
         try:
             response = super().request(method, url, *args, **kwargs)
-        except ProxyError as error:
-            raise ProviderDownError(f"Warren can't reach the identity provider. {error}") from error
-        except requests.exceptions.SSLError as error:
-            raise ProviderDownError(
-                f"Warren can't verify the TLS certificate of the identity provider at {host}. If the provider uses a "
-                "private CA, an administrator must set REQUESTS_CA_BUNDLE."
-            ) from error
-        except requests.RequestException as error:
-            raise ProviderDownError(f"The identity provider at {host} is not responding. Try again later.") from error
+        except BrokerError as error:
+            raise ProviderDownError(_describe_failure(error, host)) from error
         status = response.status_code
         if status < 300:
             return response
@@ -89,6 +83,19 @@ def get_json(url: str, what: str, access_token: str = "") -> dict[str, Any]:
     if document is None:
         raise SsoError(f"The identity provider's {what} is not a JSON object.")
     return document
+
+
+def _describe_failure(error: BrokerError, host: str) -> str:
+    if isinstance(error, ProxyError):
+        return f"Warren can't reach the identity provider. {error.detail}"
+    if isinstance(error, TLSError):
+        return (
+            f"Warren can't verify the TLS certificate of the identity provider at {host}. If the provider uses a "
+            "private CA, an administrator must set REQUESTS_CA_BUNDLE."
+        )
+    if error.kind is ErrorKind.TOO_LARGE:
+        return f"The identity provider's response is too large. {error.detail}"
+    return f"The identity provider at {host} is not responding. Try again later."
 
 
 def _parse_json_object(response: requests.Response) -> dict[str, Any] | None:

@@ -160,9 +160,10 @@ def test_slow_response_is_abandoned_early() -> None:
     assert served.sent < 300
 
 
-def test_body_exactly_at_the_limit_is_accepted() -> None:
+def test_body_at_the_limit_is_accepted() -> None:
     exactly = b'{"name": "watch"}'.ljust(1 << 20)
-    for behaviour in (server.respond_with(exactly), server.respond_with_gzip(exactly)):
+    # As transferred, the headers count too.
+    for behaviour in (server.respond_with(exactly[:-200]), server.respond_with_gzip(exactly)):
         with misbehaving_server(behaviour) as served, Management(Endpoint(served.url), PATIENT) as management:
             assert management.whoami().name == "watch"
 
@@ -318,6 +319,25 @@ def test_only_reused_connections_are_retried_after_a_reset() -> None:
         management.whoami()
     assert len(served.requests) == 2
     _, served = capture_error(server.reset_connection)
+    assert len(served.requests) == 1
+
+
+def test_connection_is_reused_after_every_kind_of_body() -> None:
+    responses = (
+        b"HTTP/1.1 204 No Content\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]",
+        b"HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\nno",
+    )
+
+    def keep_alive(talk: server.ServerConnection, _: server.Request) -> None:
+        for response in responses:
+            talk.send(response)
+            talk.sock.recv(4096)
+
+    with misbehaving_server(keep_alive) as served, Client(Endpoint(served.url)) as client:
+        assert [client.get(served.url).body for _ in responses] == [b"", b"", b"{}", b"[]", b"no"]
     assert len(served.requests) == 1
 
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-import requests
-
-from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.notifications.channels.apprise.responses import open_service_session
 from brokers.notifications.channels.apprise.services import get_service_scheme
 from brokers.notifications.channels.apprise.settings import Service
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.connection_check import get_proxy_advice
-from brokers.notifications.channels.outgoing import CONNECT_S
-from brokers.rabbitmq.errors import ErrorKind
-from brokers.rabbitmq.http.network_errors import translate_network_error
+from brokers.rabbitmq.errors import BrokerError, ErrorKind
+from brokers.rabbitmq.http.session import ProxyError
 
 # For the Apprise URLs that have no host.
 ORIGINS = {
@@ -33,16 +30,14 @@ _UNTRUSTED = "If a proxy inspects TLS, set REQUESTS_CA_BUNDLE to a file with its
 
 def check_service(service: Service) -> None:
     """Request the service's home page, through the same proxy as Apprise. Raises DeliveryError."""
-    origin = find_service_origin(service.url)
     try:
-        with ProxySession() as session:
-            session.head(origin, timeout=CONNECT_S, allow_redirects=False)
+        with open_service_session() as session:
+            session.head(find_service_origin(service.url), stream=True).close()
     except ProxyError as error:
-        raise DeliveryError(str(error)) from None
-    except requests.RequestException as error:
-        failure = translate_network_error(error, origin, CONNECT_S)
+        raise DeliveryError(error.detail) from None
+    except BrokerError as error:
         advice = get_proxy_advice() | {ErrorKind.TLS_UNTRUSTED: _UNTRUSTED}
-        raise DeliveryError(f"{failure.detail} {advice.get(failure.kind, '')}".strip()) from None
+        raise DeliveryError(f"{error.detail} {advice.get(error.kind, '')}".strip()) from None
 
 
 def find_service_origin(url: str) -> str:

@@ -1,4 +1,4 @@
-"""Sends an Apprise plugin's requests through the outbound proxy, and records the responses, which Apprise hides."""
+"""Sends an Apprise plugin's requests through Warren's HTTP session, and records the responses, which Apprise hides."""
 
 from __future__ import annotations
 
@@ -6,14 +6,23 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import replace
 from typing import Any
 
 import requests
 
-from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.notifications.channels import outgoing
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.http.session import Session
 
 # Apprise copies the context to its worker threads.
-_responses: ContextVar[list[requests.Response | ProxyError]] = ContextVar("apprise_responses")
+_responses: ContextVar[list[requests.Response | BrokerError]] = ContextVar("apprise_responses")
+
+
+def open_service_session() -> Session:
+    """Return a session for a chat or pager service. Its host is fixed, so private addresses are allowed."""
+    # Some services repeat the message in their response.
+    return Session(replace(outgoing.LIMITS, max_bytes=1024 * 1024))
 
 
 class _RecordingRequests:
@@ -25,11 +34,11 @@ class _RecordingRequests:
 
         def send(*args: Any, **options: Any) -> requests.Response:
             try:
-                with ProxySession() as session:
+                with open_service_session() as session:
                     response: requests.Response = getattr(session, name)(*args, **options)
-            except ProxyError as error:
+            except BrokerError as error:
                 _responses.get([]).append(error)
-                raise
+                raise requests.ConnectionError(error.detail) from None
             _responses.get([]).append(response)
             return response
 
@@ -37,8 +46,8 @@ class _RecordingRequests:
 
 
 @contextmanager
-def record_responses(plugin: object) -> Iterator[list[requests.Response | ProxyError]]:
-    """Yield a list that collects the plugin's responses and proxy errors within the block."""
+def record_responses(plugin: object) -> Iterator[list[requests.Response | BrokerError]]:
+    """Yield a list that collects the plugin's responses and network errors within the block."""
     vars(sys.modules[type(plugin).__module__])["requests"] = _RecordingRequests()
     token = _responses.set([])
     try:

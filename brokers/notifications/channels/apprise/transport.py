@@ -13,9 +13,8 @@ from urllib.parse import quote
 import requests
 
 from brokers.core import clock
-from brokers.core.outbound_proxy.adapter import ProxyError, ProxySession
 from brokers.jobs.periodic.parts import run_part
-from brokers.notifications.channels.apprise.responses import record_responses
+from brokers.notifications.channels.apprise.responses import open_service_session, record_responses
 from brokers.notifications.channels.apprise.services import (
     build_apprise_client,
     get_service_scheme,
@@ -27,9 +26,9 @@ from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.notifications.message import Message
 from brokers.notifications.text.shortening import iter_shorter_texts
-from brokers.rabbitmq.errors import truncate_as_single_line
+from brokers.rabbitmq.errors import BrokerError, truncate_as_single_line
 
-# A request takes up to 8 s, and a notification's lease lasts 20 s.
+# A request takes up to 10 s, and a notification's lease lasts 20 s.
 CLOSES_S = 8.0
 _TYPES = {"critical": "failure", "warning": "warning"}
 # Queue names are untrusted, and one of these mentions would notify everyone in a chat.
@@ -37,7 +36,6 @@ _CALLS = re.compile(r"@(?=everyone|here|channel|all\b)")
 
 _OPSGENIE = {"us": "https://api.opsgenie.com/v2/alerts", "eu": "https://api.eu.opsgenie.com/v2/alerts"}
 _JIRA = "https://api.atlassian.com/jsm/ops/integration/v2/alerts"
-_TIMEOUT_S = (4.0, 6.0)
 
 
 def send_with_apprise(service: Service, message: Message, _key: str) -> str:
@@ -120,11 +118,11 @@ def _is_truncated(plugin: Any, title: str, text: str) -> bool:
     return plugin.overflow_mode == "truncate" and list_bodies("truncate") != list_bodies("upstream")
 
 
-def _build_delivery_error(name: str, result: Any, responses: list[requests.Response | ProxyError]) -> DeliveryError:
+def _build_delivery_error(name: str, result: Any, responses: list[requests.Response | BrokerError]) -> DeliveryError:
     again_ms = 0
     for response in responses:
-        if isinstance(response, ProxyError):
-            return DeliveryError(str(response))
+        if isinstance(response, BrokerError):
+            return DeliveryError(f"Could not reach {name}. {response.detail}")
         again_ms = max(again_ms, parse_retry_after(response.headers.get("Retry-After", "")))
     # Apprise's warnings contain no tokens.
     log = " ".join(entry.message for entry in result.logs())
@@ -147,19 +145,15 @@ def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name:
     """
     url = f"{alerts_url}/{quote(plugin.alias, safe='')}/close"
     try:
-        with ProxySession() as session:
+        with open_service_session() as session:
             answer = session.post(
                 url,
                 params={"identifierType": "alias"},
                 json={"source": "Warren", "note": truncate_as_single_line(note, 20_000)},
                 headers={"Authorization": f"GenieKey {plugin.apikey}"},
-                timeout=_TIMEOUT_S,
-                allow_redirects=False,
             )
-    except ProxyError as error:
-        raise DeliveryError(str(error)) from None
-    except requests.RequestException as error:
-        raise DeliveryError(f"Could not reach {name}: {type(error).__name__}.") from None
+    except BrokerError as error:
+        raise DeliveryError(f"Could not reach {name}. {error.detail}") from None
     if answer.status_code >= 300:
         raise DeliveryError(
             f"{name} did not close the alert (HTTP {answer.status_code}).",

@@ -15,10 +15,11 @@ from typing import Any
 
 from brokers.notifications.channels.base import DeliveryError
 from brokers.notifications.channels.email.settings import Email
-from brokers.notifications.channels.outgoing import build_tls_context, enforce_request_limits, open_socket
+from brokers.notifications.channels.outgoing import enforce_request_limits, open_socket
 from brokers.notifications.message import Message
 from brokers.rabbitmq.endpoint import bracket_ipv6
 from brokers.rabbitmq.errors import truncate_as_single_line
+from brokers.rabbitmq.http.tls import create_verifying_tls_context
 
 _TITLE_MOST = 200
 _CONTINUE, _AUTHENTICATED = 334, 235
@@ -74,7 +75,7 @@ def build_email(email: Email, message: Message, key: str) -> EmailMessage:
 
 
 def connect_to_server(email: Email) -> smtplib.SMTP:
-    secured = build_tls_context(email.ca_pem)
+    secured = create_verifying_tls_context(email.ca_pem)
     server = _GuardedSMTPS(secured) if email.security == "tls" else _GuardedSMTP()
     try:
         code, greeting = server.connect(email.host, email.effective_port)
