@@ -9,13 +9,14 @@ from __future__ import annotations
 import logging
 import math
 import threading
-from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 import numpy as np
+from cachetools import TTLCache
 from numpy.typing import NDArray
 
-from brokers.core.clock import MINUTE_MS
+from brokers.core import clock
 from brokers.metrics.series import sql
 from brokers.metrics.series.blob_cache import clear_blob_cache, iter_blobs
 from brokers.metrics.series.codec import CorruptSnapshotError, PackedTable, decode_packed_table
@@ -27,7 +28,7 @@ logger = logging.getLogger(__name__)
 # The cache size per process. Ten minutes of 10,000 queues take 1 to 3 MB per metric.
 CACHE_BYTES = 48_000_000
 # An older snapshot has been compacted and deleted, so its tables are never read again.
-_CACHE_MS = 30 * MINUTE_MS
+_CACHE_S = 30 * 60
 # The Python objects of an entry. On a small broker, they take much more memory than its values.
 _ENTRY_BYTES = 500
 
@@ -37,8 +38,10 @@ class HistoryMovedError(Exception):
 
 
 _Key = tuple[int, int, int, Kind]
-_cache: OrderedDict[_Key, PackedTable] = OrderedDict()
-_cached_bytes = 0
+_cache: TTLCache[_Key, PackedTable] = TTLCache(
+    CACHE_BYTES, _CACHE_S, timer=clock.monotonic, getsizeof=lambda table: table.nbytes + _ENTRY_BYTES
+)
+_last_slots: dict[Kind, NDArray[np.uint32]] = {}
 _lock = threading.Lock()
 
 
@@ -133,20 +136,15 @@ def list_object_id_arrays(tables: Iterable[tuple[int, PackedTable]]) -> list[NDA
 
 
 def clear_table_cache() -> None:
-    global _cached_bytes  # noqa: PLW0603 # the bound belongs to the process
     with _lock:
         _cache.clear()
-        _cached_bytes = 0
     clear_blob_cache()
 
 
 def _get_cached_table(row: SnapshotRow, kind: Kind) -> PackedTable | None:
     key = (row.id, row.at_ms, row.stored_ms, kind)
     with _lock:
-        table = _cache.get(key)
-        if table is not None:
-            _cache.move_to_end(key)
-        return table
+        return _cache.get(key)
 
 
 def _cache_table(row: SnapshotRow, kind: Kind, names: frozenset[str], table: PackedTable) -> PackedTable:
@@ -154,26 +152,16 @@ def _cache_table(row: SnapshotRow, kind: Kind, names: frozenset[str], table: Pac
 
     A column that the snapshot doesn't have is cached as None.
     """
-    global _cached_bytes  # noqa: PLW0603
     key = (row.id, row.at_ms, row.stored_ms, kind)
+    columns = {name: table.columns.get(name) for name in names}
     with _lock:
-        before = _cache.pop(key, None)
-        slots, columns = table.slots, {name: table.columns.get(name) for name in names}
-        if before is not None:
-            _cached_bytes -= before.nbytes
-            slots, columns = before.slots, {**before.columns, **columns}
-        elif _cache:
+        if before := _cache.get(key):
+            kept = PackedTable(before.slots, {**before.columns, **columns})
+        else:
             # Most snapshots have the same slots as the previous one, so share the array.
-            last = next(reversed(_cache.values())).slots
-            slots = last if np.array_equal(last, slots) else slots
-        kept = PackedTable(slots, columns)
-        _cache[key] = kept
-        _cached_bytes += kept.nbytes
-        while len(_cache) > 1 and _should_evict_oldest(row.at_ms):
-            _cached_bytes -= _cache.popitem(last=False)[1].nbytes
-        return kept
-
-
-def _should_evict_oldest(at_ms: int) -> bool:
-    _, oldest_ms, _, _ = next(iter(_cache))
-    return oldest_ms < at_ms - _CACHE_MS or _cached_bytes + len(_cache) * _ENTRY_BYTES > CACHE_BYTES
+            if kind not in _last_slots or not np.array_equal(_last_slots[kind], table.slots):
+                _last_slots[kind] = table.slots
+            kept = PackedTable(_last_slots[kind], columns)
+        with suppress(ValueError):  # a table can be larger than the whole cache
+            _cache[key] = kept
+    return kept

@@ -6,10 +6,9 @@ that list. This lets a filter test each string only once, and lets a sort compar
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import NamedTuple, TypeVar
 
 import msgspec
@@ -105,7 +104,7 @@ class QueueAttributes(NamedTuple):
     role_unknown: bool
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class QueueAttributeColumns:
     """The attributes of one broker's queues, with one array per attribute.
 
@@ -205,28 +204,16 @@ def get_queue_attribute_columns(broker_id: int, table: LatestMetrics) -> QueueAt
     return cached
 
 
-# Cached text columns that span several brokers. Each entry holds the input traits and the result.
-_over: OrderedDict[tuple[str, tuple[int, ...]], tuple[tuple[QueueAttributeColumns, ...], tuple[TextColumn, ...]]] = (
-    OrderedDict()
-)
-_OVER_KEPT = 24
-
-
 def get_text_columns_across_brokers(name: str, all_traits: tuple[QueueAttributeColumns, ...]) -> tuple[TextColumn, ...]:
     """Return the text column `name` of each broker, re-encoded so that all brokers use the same codes."""
     if len(all_traits) == 1:
         return (all_traits[0].texts[name],)
-    key = (name, tuple(map(id, all_traits)))
-    cached = _over.get(key)
-    if cached is None:
-        # Keep a reference to the traits, so that their ids in the cache key can't be reused.
-        cached = _over[key] = (
-            all_traits,
-            reencode_with_shared_dictionary([of_broker.texts[name] for of_broker in all_traits]),
-        )
-        while len(_over) > _OVER_KEPT:
-            _over.popitem(last=False)
-    return cached[1]
+    return _reencode_text_columns(name, all_traits)
+
+
+@lru_cache(maxsize=24)
+def _reencode_text_columns(name: str, all_traits: tuple[QueueAttributeColumns, ...]) -> tuple[TextColumn, ...]:
+    return reencode_with_shared_dictionary([of_broker.texts[name] for of_broker in all_traits])
 
 
 @dataclass(frozen=True, slots=True)

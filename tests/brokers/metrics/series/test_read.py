@@ -145,7 +145,7 @@ def test_rate_is_never_computed_across_a_counter_reset(counter: list[float], pac
         assert known == sorted(known)
 
 
-def test_table_cache_levels_off() -> None:
+def test_table_cache_levels_off(clock) -> None:
     broker = make_broker()
     sizes = []
     for minute in range(0, 120, 10):
@@ -153,4 +153,5 @@ def test_table_cache_levels_off() -> None:
         rows = load_history_index(broker.id).list_snapshots(at_ms, at_ms)
         assert list(snapshots.iter_snapshot_metrics(rows, Kind.QUEUE, ["ready"]))
         sizes.append(len(snapshots._cache))
-    assert sizes == [1, 2, 3, *[4] * 9]
+        clock.advance(601)
+    assert sizes == [1, 2, *[3] * 10]
