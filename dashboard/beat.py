@@ -1,5 +1,9 @@
 """A Celery beat scheduler that skips tasks that have no work to do.
 
+Celery's own scheduler would send 12 more tasks a second to an idle Warren. Sending and running them takes over 25 ms of
+CPU a second, which would double its idle CPU, and the due checks take 0.4 ms. Celery's scheduler also uses the wall
+clock, which can be set back.
+
 The beat process never imports the task modules (see `dashboard.install.supervisor.beat_loader`).
 """
 

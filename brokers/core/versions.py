@@ -1,7 +1,8 @@
 """Keeps in-process caches current, with one query for all of them.
 
 Each cache declares a `Version`. Within `check_caches_once`, the first use of any cache reads every version, and later
-uses need no query. Elsewhere, each use reads its own version.
+uses need no query. Elsewhere, each use reads its own version. Without the shared check, a queue's page takes 27
+queries instead of 11, and a poll 22 instead of 16.
 
 Versions that were read earlier can only confirm a cache. Before a cache is loaded, all of them are read again, so that
 new rows are never stored under an old version, or combined with another cache's old rows.

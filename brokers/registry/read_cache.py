@@ -1,6 +1,9 @@
 """A thread-safe, expiring cache for data that is read from brokers.
 
 All users share each entry, so cache the broker's full response and filter it by the user's permissions afterward.
+
+`cachetools.cached` would store the result of a read that began before an invalidation, so a page could show the old
+state after a change. See `test_result_loaded_before_invalidation_is_discarded`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Reads and caches chart series, so that a live chart only has to read new data.
 
 Without the cache, each update of a one-hour chart would open 720 snapshots, which takes about 0.3 s for a broker with
-10,000 queues. With the cache, an update opens about a dozen.
+10,000 queues. With the cache, an update opens about a dozen. An LRU cache of one size would either evict series that
+are in use, or keep up to 500 MB of unused ones. See `test_cache_temporarily_grows_to_keep_recently_used_entries`.
 
 The cache is shared by all users and doesn't check permissions, so callers must request only objects that the user may
 see.

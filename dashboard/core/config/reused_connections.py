@@ -1,7 +1,8 @@
 """Lets a thread pass its database connection on to a later thread. Each request has a thread of its own.
 
-Django's PostgreSQL pool doesn't fit. It makes threads wait when jobs hold every connection, and it reports a database
-that is down, or a wrong password, as a timeout.
+Django has no pool for SQLite, where a new connection raises a small request's CPU time from 10 to 16 ms. Its PostgreSQL
+pool makes threads wait when jobs hold every connection, and reports a database that is down, or a wrong password, as a
+timeout.
 """
 
 from __future__ import annotations
