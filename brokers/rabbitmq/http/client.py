@@ -8,6 +8,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
+from typing import cast
 from urllib.parse import urljoin, urlsplit
 
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
@@ -15,7 +16,7 @@ from brokers.rabbitmq.errors import BrokerError, ErrorKind, ResponseError
 from brokers.rabbitmq.http.deadline_sockets import CALL
 from brokers.rabbitmq.http.network_errors import is_connection_reset
 from brokers.rabbitmq.http.oauth import OAuthClient, request_token
-from brokers.rabbitmq.http.session import Limits, Session
+from brokers.rabbitmq.http.session import Body, Limits, Session
 from brokers.rabbitmq.http.tls import create_broker_tls_context
 from brokers.rabbitmq.http.token_cache import TokenCache
 
@@ -174,7 +175,7 @@ class Client:
             body=response.content,
             content_type=response.headers.get("Content-Type", ""),
             seconds=time.perf_counter() - began,
-            wire_bytes=response.raw.wire_bytes,
+            wire_bytes=cast("Body", response.raw).wire_bytes,
             url=url,
             location=response.headers.get("Location", ""),
         )

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from http import HTTPStatus
 from http.client import HTTPException, HTTPResponse
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool
 from urllib3.connection import HTTPConnection, HTTPSConnection
@@ -67,7 +67,7 @@ class Connection(HTTPConnection):
             raise NewConnectionError(self, str(error)) from error
 
     def _open_socket(self) -> socket.socket:
-        timeout = min(self.timeout, CALL.get_remaining_seconds())  # type: ignore[type-var] # always a number
+        timeout = min(cast("float", self.timeout), CALL.get_remaining_seconds())
         addresses = resolve_host(self._dns_name, self.port, timeout)
         if self._guard and not self.proxy:
             addresses = self._guard.select_addresses(self._dns_name, addresses)

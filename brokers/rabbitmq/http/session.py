@@ -191,7 +191,7 @@ class _Adapter(HTTPAdapter):
         if self._get_tls_context:
             return
         try:
-            super().cert_verify(conn, url, verify, cert)
+            super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]
         except OSError as error:
             raise TLSError(ErrorKind.TLS_UNTRUSTED, f"{error}.", "Check REQUESTS_CA_BUNDLE.") from None
 
