@@ -85,7 +85,6 @@ class ListForm(SelectionForm):
     """Edits the list `start` if it is on the chart and `is_edit` is set. Otherwise, `start` only supplies defaults."""
 
     top: TopRanking
-    pattern_param = "top_pattern"
 
     top_of = fields.OpenChoice("Objects")
     include = PatternList("Names", example="All, or orders.*, billing", mono=True, longest=LONGEST_PATTERN)

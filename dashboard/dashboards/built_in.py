@@ -82,18 +82,16 @@ _TEAM: Final = (
 )
 
 
-def build_cluster_dashboard(broker_id: int | None = None) -> Dashboard:
-    """Return the health dashboard of one broker, or of all brokers."""
-    key = f"{CLUSTER_KEY}-{broker_id}" if broker_id else CLUSTER_KEY
-    return _build_dashboard(key, "Cluster health", (_limit_panel(panel, broker_id, None) for panel in _CLUSTER))
+def build_cluster_dashboard() -> Dashboard:
+    return _build_dashboard(CLUSTER_KEY, "Cluster health", _CLUSTER)
 
 
 def build_team_dashboard(team_id: int, name: str) -> Dashboard:
-    return _build_dashboard(f"{TEAM_PREFIX}{team_id}", name, (_limit_panel(panel, None, team_id) for panel in _TEAM))
+    return _build_dashboard(f"{TEAM_PREFIX}{team_id}", name, (_limit_to_team(panel, team_id) for panel in _TEAM))
 
 
-def _limit_panel(panel: Panel, broker_id: int | None, team_id: int | None) -> Panel:
-    tops = tuple(replace(top, broker_id=broker_id, team=team_id) for top in panel.chart.tops)
+def _limit_to_team(panel: Panel, team_id: int) -> Panel:
+    tops = tuple(replace(top, team=team_id) for top in panel.chart.tops)
     problems = panel.problems and replace(panel.problems, team=team_id)
     return replace(panel, chart=replace(panel.chart, tops=tops), problems=problems)
 

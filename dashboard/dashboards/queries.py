@@ -175,9 +175,6 @@ class Viewer:
     def _load(self, key: str) -> Dashboard | None:
         if key == CLUSTER_KEY:
             return build_cluster_dashboard()
-        if key.startswith(CLUSTER_KEY):
-            broker_id = parse_id(key.removeprefix(f"{CLUSTER_KEY}-"))
-            return build_cluster_dashboard(broker_id) if broker_id in self.broker_names else None
         if key.startswith(TEAM_PREFIX):
             team_id = parse_id(key.removeprefix(TEAM_PREFIX))
             return build_team_dashboard(team_id, self.team_names[team_id]) if team_id in self.team_names else None

@@ -27,7 +27,6 @@ from dashboard.core.ids import parse_whole_number
 from dashboard.core.in_place import REFRESH_HEADER
 from dashboard.core.responses import build_download_response
 from dashboard.dashboards import actions
-from dashboard.dashboards.built_in import CLUSTER_KEY
 from dashboard.dashboards.files import dump_dashboards, parse_panel_chart
 from dashboard.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm, ProblemPanelForm
 from dashboard.dashboards.models import NAME_LENGTH, Dashboard, Panel
@@ -57,10 +56,6 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
             raise Http404(NOT_FOUND)
         # An open page ignores an error response, and would keep showing its charts.
         return render(request, "charts/dashboards/unavailable.html", {"message": NOT_FOUND, "shape": UNAVAILABLE_SHAPE})
-    # A page that is already open would take a redirect for the end of its session.
-    if key.startswith(f"{CLUSTER_KEY}-") and REFRESH_HEADER not in request.headers:
-        query = request.GET.dict() | {"broker": key.removeprefix(f"{CLUSTER_KEY}-")}
-        return redirect(f"{reverse('pages:dashboard', args=[CLUSTER_KEY])}?{urlencode(query)}")
     page = build_dashboard_page(
         viewer,
         dashboard,

@@ -8,7 +8,6 @@ from dashboard.messages.views import (
     edit_message,
     erase,
     failure_group,
-    group_overview,
     limit_policy,
     message_export,
     message_search,
@@ -28,7 +27,6 @@ from dashboard.messages.views import (
 
 urlpatterns = [
     *failure_group.urlpatterns,
-    *group_overview.urlpatterns,
     *message_export.urlpatterns,
     *message_search.urlpatterns,
     *dead_letter_override.urlpatterns,

@@ -75,7 +75,7 @@ REPLAYS = Page(
     "Replays",
     "replays",
     "broker_replays",
-    ("replay*", "new_replay"),
+    ("replay*",),
     manual="guides/dead-letters.html#replay-the-messages",
 )
 DEAD_LETTERS = Section(

@@ -1,6 +1,6 @@
 """The URL patterns of this package's pages."""
 
-from dashboard.shell.views import components, legacy_redirects, lists, manual, matches, pins, results, scope, search
+from dashboard.shell.views import components, lists, manual, matches, pins, results, scope, search
 
 urlpatterns = [
     *lists.urlpatterns,
@@ -10,6 +10,5 @@ urlpatterns = [
     *results.urlpatterns,
     *components.urlpatterns,
     *manual.urlpatterns,
-    *legacy_redirects.urlpatterns,
     *scope.urlpatterns,
 ]

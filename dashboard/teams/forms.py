@@ -60,8 +60,6 @@ class PatternForm(SelectionForm):
     After validation, the result is in the `pattern` attribute.
     """
 
-    pattern_param = "name"
-
     vhost = fields.Name("Vhost", example="All vhosts")
     broker = fields.Name("Broker", example="All brokers")
 

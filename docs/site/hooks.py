@@ -1,4 +1,4 @@
-"""MkDocs hooks that add redirects and files from outside docs/, and make repository links work on the site."""
+"""MkDocs hooks that add files from outside docs/, and make repository links work on the site."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import posixpath
 import re
 from pathlib import Path
 
-import yaml
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
@@ -23,22 +22,12 @@ OUTSIDE_DOCS = (
     "static/img/mark.svg",
     "static/js/shell/before_paint.js",
 )
-REDIRECTS = yaml.safe_load(Path(__file__).with_name("redirects.yaml").read_text())
-REDIRECT_PAGE = """<!doctype html>
-<html lang="en">
-<title>Page moved</title>
-<meta http-equiv="refresh" content="0; url={url}">
-<a href="{url}">This page has moved.</a>
-</html>
-"""
 RELATIVE_LINK = re.compile(r"\[(?P<text>[^\]]*)\]\((?![a-z]+:)(?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)")
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     for path in OUTSIDE_DOCS:
         files.append(File.generated(config, _to_site_path(path), abs_src_path=str(ROOT / path)))
-    for path, url in REDIRECTS.items():
-        files.append(File.generated(config, path, content=REDIRECT_PAGE.format(url=url)))
     return files
 
 

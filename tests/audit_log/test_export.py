@@ -30,13 +30,13 @@ def test_page_can_be_filtered_by_local_date_and_object(client: Any) -> None:
     with act(get_command_line_actor(), "bulk", needs=None, subject="2 queues", intent={"names": ["a", "b"]}) as done:
         done.record_change({"durable": True}, None, "orders.retry")
     client.cookies["tz"] = "Asia/Tokyo"
-    assert list_visible_actions(client, admin, "?start=2026-03-01&end=2026-03-01") == ["evening"]
-    assert list_visible_actions(client, admin, "?start=2026-03-02&end=2026-03-02") == ["next-day"]
+    assert list_visible_actions(client, admin, "?from=2026-03-01&to=2026-03-01") == ["evening"]
+    assert list_visible_actions(client, admin, "?from=2026-03-02&to=2026-03-02") == ["next-day"]
     assert list_visible_actions(client, admin, "?object=orders") == ["bulk", "evening"]
-    exported = client.get(client.get("/settings/audit?start=2026-03-02&end=2026-03-02").context["csv_url"])
+    exported = client.get(client.get("/settings/audit?from=2026-03-02&to=2026-03-02").context["csv_url"])
     assert [row["action"] for row in read_csv(exported)] == ["next-day"]
-    assert "ends before it starts" in client.get("/settings/audit?start=2026-03-02&end=2026-03-01").text
-    assert "between 1970 and 2199" in client.get("/settings/audit?end=9999-12-31").text
+    assert "ends before it starts" in client.get("/settings/audit?from=2026-03-02&to=2026-03-01").text
+    assert "between 1970 and 2199" in client.get("/settings/audit?to=9999-12-31").text
 
 
 def read_csv(response: Any) -> list[dict[str, str]]:

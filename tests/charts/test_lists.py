@@ -196,7 +196,7 @@ def test_saved_chart_is_reduced_to_visible_names():
 
 def test_list_form_edits_a_list_and_keeps_invalid_input(viewer):
     poll(make_broker("eu"), 0, {"a/x": 1})
-    form = {"top_of": "queue:*", "top_n": "3", "top_measure": "ready", "top_by": "max", "top_pattern": "^pay"}
+    form = {"top_of": "queue:*", "top_n": "3", "top_measure": "ready", "top_by": "max", "include": "^pay"}
     saved = viewer.get("/charts", {"top": "5:ready:max:queue:*", "list": "0", "panel": "7.3", **form})
     query = parse_qs(urlsplit(saved.url).query)
     assert query == {"top": ["3:ready:max:queue:*:name=%5Epay"], "panel": ["7.3"]}

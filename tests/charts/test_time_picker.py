@@ -76,7 +76,7 @@ def test_invalid_input_is_reported_on_its_field() -> None:
 
 def test_lists_accept_open_ends_and_hide_nothing_for_an_invalid_range() -> None:
     assert submit({"from": "2020-01-01", "to": "now", "open_ended": "1"}).label == "Since 1 Jan 2020 00:00"
-    assert parse_period({"until": "2025-11-23T14:00"}, NOW_MS) == Period(None, to_ms("2025-11-23T13:00"))
+    assert parse_period({"to": "2025-11-23T14:00"}, NOW_MS) == Period(None, to_ms("2025-11-23T13:00"))
     for params in ({"range": "soon"}, {"from": "\x00"}, {"to": "9" * 16}, {"from": "20", "to": "10"}):
         period = parse_period(params, NOW_MS)
         assert not period.is_limited

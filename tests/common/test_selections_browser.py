@@ -54,7 +54,7 @@ def test_every_form_shows_the_same_matches(
 
     wait_until(are_roles_known, 200, "the queues' definitions are read")
 
-    page.goto(f"{url}/alerts/silences")
+    page.goto(f"{url}/silenced")
     page.get_by_role("link", name="New silence…").first.click()
     dialog.get_by_label("Broker", exact=True).select_option(label="shop")
     dialog.get_by_label("Vhost").fill(vhost)

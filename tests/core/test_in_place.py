@@ -9,6 +9,7 @@ from django.urls import get_resolver
 
 from brokers.metrics.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.alerts.forms.silence_period import UNTIL_WORSE
 from dashboard.core import in_place
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
@@ -43,8 +44,8 @@ def test_only_pages_open_in_place(client, headers, path):
 
 
 def test_redirect_keeps_its_target_and_is_not_cached(client, headers):
-    response = client.get("/settings/masking", headers=headers)
-    assert (response.status_code, response["Location"]) == (204, "/settings/messages#masking")
+    response = client.get("/brokers/1/problems/a/expect", headers=headers)
+    assert (response.status_code, response["Location"]) == (204, f"/brokers/1/problems/a/silence?period={UNTIL_WORSE}")
     assert "no-store" in response["Cache-Control"]
 
 

@@ -34,7 +34,7 @@ PAGES = (
     "/charts",
     "/dashboards",
     "/dashboards/cluster-health",
-    "/alerts",
+    "/problems",
     "/recommendations",
     "/alerts/rules",
     "/alerts/rules/new",

@@ -8,13 +8,11 @@ from django.urls import get_resolver
 
 from brokers.core.clock import now_ms
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import NOBODY, load_rights
 from dashboard.common.scope import COOKIE, LISTED_VHOSTS, Scope
 from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation, describe_roles, get_initials
-from dashboard.shell.views.legacy_redirects import MOVED
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.pages import Page, read_html, signed_in
 
@@ -56,7 +54,7 @@ def test_sidebar_marks_the_current_section():
         "alert_rule": "Alert rules",
         "recommendations": "Problems",
         "archive": "Dead letters",
-        "new_replay": "Dead letters",
+        "replay_selection": "Dead letters",
         "shovels": "Topology",
         "policy": "Topology",
         "charts": "Dashboards",
@@ -263,17 +261,6 @@ def test_query_count_does_not_grow_with_brokers(django_assert_max_num_queries):
     render()
     with django_assert_max_num_queries(4):
         render()
-
-
-def test_old_urls_redirect_and_keep_their_query_string():
-    broker_with("shop", "a")
-    client = signed_in(make_user("mara", Role.ADMINISTRATOR))
-    for route in (*MOVED, "alerts", "choose-broker/access_trials"):
-        old = "/" + re.sub(r"<[^>]+>", str(Broker.objects.get().pk), route)
-        answer = client.get(f"{old}?vhost=a")
-        assert answer.status_code in {301, 302}, old
-        assert answer["Location"].partition("#")[0].endswith("?vhost=a"), old
-        assert get_resolver().resolve(answer["Location"].split("?")[0]).namespace == "pages"
 
 
 def test_role_summary_and_initials_are_formatted():

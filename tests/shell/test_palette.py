@@ -105,11 +105,6 @@ def test_palette_offers_only_permitted_objects_and_actions() -> None:
     assert list(options(operator, "cap")) == ["cap-mine Policy vhost mine"]
 
 
-def test_old_url_of_the_user_list_redirects(client: Client) -> None:
-    client.force_login(make_user("admin", Role.ADMINISTRATOR))
-    assert client.get("/settings/users?q=a")["Location"] == "/settings/members?q=a"
-
-
 def test_every_link_opens() -> None:
     polled("shop", "orders.dlq")
     admin, client = make_user("admin", Role.ADMINISTRATOR), Client()

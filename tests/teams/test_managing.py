@@ -45,9 +45,9 @@ def test_team_is_created_edited_and_deleted_through_pages(admin: Client) -> None
     assert "already exists" in read_html(admin.post("/settings/teams/new", {"name": "payments"}))
     assert admin.post(f"{url}/patterns/new", {}).status_code == 422
     for name in ("pay.*", "mail", "mail"):
-        admin.post(f"{url}/patterns/new", {"name": name})
+        admin.post(f"{url}/patterns/new", {"include": name})
     assert "Use &quot;pay*&quot;" not in read_html(admin.get(url))
-    assert "Use &quot;pay*&quot;" in read_html(admin.post(f"{url}/patterns/new", {"name": "^pay"}, follow=True))
+    assert "Use &quot;pay*&quot;" in read_html(admin.post(f"{url}/patterns/new", {"include": "^pay"}, follow=True))
     admin.post(f"{url}/members/new", {"username": "ada"})
     for name in ("mail", "^pay"):
         admin.post(f"{url}/remove", {"broker": "", "vhost": "", "name": name})

@@ -170,7 +170,7 @@ def test_api_pagination_handles_events_with_the_same_timestamp(shop: Broker, cli
     ]
     for query in ("before=soon", "kind=queue", "type=gossip", "from=2026-02-01T00:00Z&to=2026-01-01T00:00Z"):
         assert client.get(f"/api/v1/timeline?{query}").status_code == 422, query
-    assert "Enter a date and time" in client.get("/timeline?until=soon&before=x&q=%00&vhost=%00").text
+    assert "Enter a date and time" in client.get("/timeline?to=soon&before=x&q=%00&vhost=%00").text
 
 
 def test_undo_link_disappears_after_use(shop: Broker, client: Client) -> None:

@@ -21,7 +21,6 @@ class SilenceForm(SilencePeriodForm, SelectionForm):
     """The form for silencing alerts by vhost and object name. If either is blank, it matches everything."""
 
     document: acting.SilenceDocument
-    pattern_param = "object"
 
     vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
     starts = fields.DateTime("Start", "Leave blank to start now.")

@@ -18,8 +18,8 @@ from dashboard.core.time_range.window import RANGE_PARAMS, RANGES, get_range
 register = template.Library()
 register.simple_tag(get_range_pages_pattern, name="range_pages_pattern")
 
-# A new range also replaces the aliases of `from` and `to`, and starts a list at its first page.
-_REPLACED_PARAMS = (*RANGE_PARAMS, "start", "end", "until", "before", "after")
+# A new range also starts a list at its first page.
+_REPLACED_PARAMS = (*RANGE_PARAMS, "before", "after")
 
 
 @dataclass(frozen=True, slots=True)

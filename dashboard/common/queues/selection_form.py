@@ -16,11 +16,10 @@ A form's field names are also those of `NameSelection`, so a document's errors a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from django import forms
-from django.http import QueryDict
 
 from brokers.core.units.patterns import MAX_PATTERN_LENGTH, MAX_PATTERNS, format_pattern_list, parse_pattern_list
 from brokers.core.units.plurals import format_count_with_noun
@@ -61,16 +60,6 @@ class SelectionForm(Form):
     include = PatternList("Queues", example="All, or orders.*, billing", mono=True)
     exclude = PatternList("Except", example="None, or *.test", mono=True)
     work_queues_only = fields.Checkbox("Skip dead-letter, retry and temporary queues")
-
-    # The parameter in which links and earlier releases pass a single pattern.
-    pattern_param = ""
-
-    def __init__(self, data: Mapping[str, Any] | None = None, *args: Any, **kwargs: Any) -> None:
-        if data and data.get(self.pattern_param) and not data.get("include"):
-            copied = data.copy() if isinstance(data, QueryDict) else dict(data)
-            copied["include"] = format_pattern_list([data[self.pattern_param]])
-            data = copied
-        super().__init__(data, *args, **kwargs)
 
     @property
     def selection(self) -> NameSelection:

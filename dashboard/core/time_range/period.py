@@ -85,12 +85,9 @@ def format_range_name(name: str) -> str:
 
 
 def parse_period(params: Mapping[str, str], now_ms: int) -> Period:
-    """Parse the time range of a list of events. A missing or invalid range means all time, so that nothing is hidden.
-
-    `start` is an alias of `from`, and `end` and `until` are aliases of `to`.
-    """
-    start = params.get("from") or params.get("start", "")
-    end = params.get("to") or params.get("end") or params.get("until", "")
+    """Parse an event list's time range. A missing or invalid range means all time, so that nothing is hidden."""
+    start = params.get("from", "")
+    end = params.get("to", "")
     if start or end:
         try:
             start_ms, end_ms = parse_boundary_ms(start), parse_boundary_ms(end, is_end=True)

@@ -29,8 +29,6 @@ class _ShownQueues(forms.Field):
 
 
 class AutoScanRuleForm(SelectionForm):
-    pattern_param = "queue"
-
     broker = Choice("Broker", required=True, choices=lambda: list(Broker.objects.values_list("pk", "name")))
     vhost = Name("Vhost", "Leave blank for all vhosts. Use * as a wildcard.", max_length=255)
     include = PatternList("Dead-letter queues", example="All, or orders.*, billing.dlq", mono=True, longest=255)

@@ -111,9 +111,6 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
 def _show_archived_messages(request: HttpRequest, broker: Broker) -> HttpResponse:
     vhost = read_param(request.GET, "vhost")
     require_vhost_access(get_request_rights(request), broker, vhost)
-    if request.GET.get("text") or request.GET.get("group"):
-        query = {name: value for name, value in request.GET.items() if value} | {"archived": "1"}
-        return redirect(reverse("pages:scan_messages", args=[broker.pk], query=query))
     return render_archived_groups_page(request, broker, vhost, read_param(request.GET, "name"))
 
 

@@ -17,7 +17,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
 from brokers.core.text.queue_links import build_dead_letters_url
-from brokers.core.units.patterns import escape_glob
+from brokers.core.units.patterns import escape_glob, format_pattern_list
 from brokers.core.units.plurals import format_count_with_noun
 from brokers.messages.archive.space import load_settings
 from brokers.messages.auto_scans.collected import get_collected_queues
@@ -121,10 +121,10 @@ def confirm_retention(request: HttpRequest, queue_id: int) -> HttpResponse:
 
 def _read_link(request: HttpRequest) -> dict[str, str] | None:
     """A link has a queue's `name`, or else patterns. It can't preselect a risky option."""
-    values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "queue", "include", "exclude", "mode")}
+    values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "include", "exclude", "mode")}
     if name := request.GET.get("name"):
-        return values | {"vhost": escape_glob(values["vhost"]), "queue": escape_glob(name)}
-    return values if values["queue"] or values["include"] else None
+        return values | {"vhost": escape_glob(values["vhost"]), "include": format_pattern_list([escape_glob(name)])}
+    return values if values["include"] else None
 
 
 def _build_change_url(rule: AutoScanRule) -> str:

@@ -5,15 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from django.core.paginator import Paginator
-from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect
-from django.urls import path, reverse
-from django.urls.resolvers import URLPattern
-from django.views.decorators.http import require_safe
+from django.http import HttpRequest
+from django.urls import reverse
 
 from brokers.messages.models import GroupState
 from brokers.teams.ownership import get_user_team_ids
-from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.group_list import list_all_failure_groups, sort_rows
@@ -67,19 +63,3 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
         if broker_id
         else reverse("pages:message_search"),
     }
-
-
-@require_safe
-def redirect_to_dead_letters(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
-    """Redirect from Warren 1.0's separate list of groups."""
-    query = {f"group_{name}" if name in _PARAMS else name: value for name, value in request.GET.items()}
-    if broker_id is None:
-        return redirect(reverse("pages:dead_letters", query=query))
-    get_broker_or_404(get_request_rights(request), broker_id)
-    return redirect(reverse("pages:broker_dead_letters", args=[broker_id], query=query))
-
-
-urlpatterns: list[URLPattern] = [
-    path("failure-groups", redirect_to_dead_letters),
-    path("brokers/<id:broker_id>/failure-groups", redirect_to_dead_letters),
-]

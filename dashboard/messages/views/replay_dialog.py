@@ -315,20 +315,6 @@ def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpRespo
     return _ReplayDialog(request, access, params, away).respond()
 
 
-@require_http_methods(["GET", "POST"])
-def redirect_to_replay_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Keep links to Warren 1.1's replay page working."""
-    broker = get_broker_or_404(get_request_rights(request), broker_id)
-    params = (request.POST or request.GET).copy()
-    params["name"] = read_param(params, "queue")
-    if params.get("inbox"):
-        params["archived"] = "1"
-    page = {"inbox": "archive_selection", "nowhere": "delete_selection"}.get(read_param(params, "to"))
-    for name in ("queue", "inbox", "do", "tried", "confirmation", "csrfmiddlewaretoken"):
-        params.pop(name, None)
-    return redirect(reverse(f"pages:{page or 'replay_selection'}", args=[broker.pk], query=params))
-
-
 def _read_params(request: HttpRequest) -> QueryDict:
     """Return the dialog's values, changed by the button that the user pressed in the preview."""
     params = (request.POST or request.GET).copy()
@@ -357,5 +343,4 @@ urlpatterns: list[URLPattern] = [
     path(f"{_BASE}/replay", replay_dialog, {"away": ""}, name="replay_selection"),
     path(f"{_BASE}/archive", replay_dialog, {"away": "inbox"}, name="archive_selection"),
     path(f"{_BASE}/delete", replay_dialog, {"away": "nowhere"}, name="delete_selection"),
-    path("brokers/<id:broker_id>/replay", redirect_to_replay_dialog, name="new_replay"),
 ]

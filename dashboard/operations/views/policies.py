@@ -60,11 +60,6 @@ def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue = request.GET.get("vhost", ""), request.GET.get("queue", "")
-    # These two URLs were released before a policy had its own page and dialog.
-    if name := request.GET.get("policy"):
-        return redirect(link("pages:policy", broker.pk, vhost=vhost, name=name, kind=request.GET.get("kind", "")))
-    if "new" in request.GET:
-        return redirect(link("pages:policy_edit", broker.pk, vhost=vhost))
     policies = _load_policies(rights, broker, vhost)
 
     def can_create(kind: str) -> bool:

@@ -8,7 +8,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
-from django.views.generic import RedirectView
 
 from brokers.alerts.models import Silence
 from brokers.core import clock
@@ -78,7 +77,6 @@ def end_silence(request: HttpRequest, silence_id: int) -> HttpResponse:
 
 
 urlpatterns: list[URLPattern] = [
-    path("alerts", RedirectView.as_view(pattern_name="pages:problems", query_string=True), name="alerts"),
     path("silenced", silences_page, name="alert_silences"),
     path("brokers/<id:broker_id>/silenced", silences_page, name="broker_alert_silences"),
     path("alerts/silence", create_silence, name="alerts_silence"),

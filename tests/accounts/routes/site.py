@@ -22,7 +22,6 @@ from django.contrib.messages import get_messages
 from django.db import connection, connections, transaction
 from django.test import Client, TestCase
 from django.urls import URLPattern, URLResolver, get_resolver
-from django.views.generic import RedirectView
 from pytest_django import DjangoDbBlocker
 
 from dashboard.accounts.models import Grant, Permission, Role, User
@@ -44,8 +43,6 @@ def _walk_patterns(patterns: list[URLPattern | URLResolver], before: str = "") -
 
 def _list_methods(view: Callable | None) -> list[str]:
     """Return the methods that a view accepts. A view that doesn't restrict them accepts POST too."""
-    if getattr(view, "view_class", None) and issubclass(view.view_class, RedirectView):
-        return ["GET"]
     while view:
         variables = inspect.getclosurevars(view).nonlocals
         if "request_method_list" in variables:

@@ -207,7 +207,7 @@ def _store_messages(broker: Broker) -> dict[str, Any]:
     write_segments(broker.pk, VHOST, QUEUE, [message.raw], job_id=ended.pk, expires_ms=now_ms() + HOUR_MS)
     Job.objects.filter(pk=ended.pk).update(state=JobState.DONE, ended_ms=now_ms(), counts={"doubt": 1})
     return {
-        **dict.fromkeys(("archive/messages", "inbox", "inbox/letters"), archived),
+        **dict.fromkeys(("archive/messages", "inbox"), archived),
         "copy": copy,
         "digest": message.digest,
         "failure-groups": scan.groups.get().group.key,

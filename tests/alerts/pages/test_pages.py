@@ -76,8 +76,7 @@ def fire(rule, broker, vhost, name, slot=0, **fields):
 def test_firing_alert_shows_its_current_value(shop, admin):
     rule = make_rule("Waits long", severity="critical", note="https://wiki.example/lag", above=120)
     fire(rule, shop, "payments", "capture")
-    page = admin.get("/alerts", follow=True)
-    assert page.redirect_chain == [("/problems", 302)]
+    page = admin.get("/problems")
     assert "Waits long capture" in get_page_text(page)
     assert "13 min 14 s" in get_page_text(page)
     assert f"/brokers/{shop.pk}/queue?vhost=payments&amp;name=capture" in page.text
@@ -107,7 +106,7 @@ def test_released_alerts_topic_still_serves_firing_and_pending_alerts(shop, admi
         load_rights(make_user("y", Role.VIEWER)), {"tab": "pending"}, parse_time_zone(""), now_ms()
     )
     assert f"a.{rule.pk}.{shop.pk}.pending.value" in view.cells
-    assert "1 not firing yet" in get_page_text(admin.get("/alerts/pending", follow=True))
+    assert "1 not firing yet" in get_page_text(admin.get("/problems"))
 
 
 def test_rules_can_be_created_from_templates(shop, admin):

@@ -195,12 +195,10 @@ def test_invalid_options_are_explained(shop, user):
     assert not Dashboard.objects.exists()
 
 
-def test_panels_and_links_of_earlier_releases_open(shop, user):
+def test_stored_panel_needs_no_optional_fields(shop, user):
     stored = [{"id": "a", "title": "", "author": None, "chart": "s=tentative:queue:1:mine:orders"}]
     client, old = signed_in(user), Dashboard.objects.create(name="Old", shared=True, stored_panels=stored)
     assert "Tentative state · orders (vhost mine)" in client.get(f"{old.get_absolute_url()}?vhost=secret").text
-    assert client.get("/dashboards/cluster-health-1?range=6h").url == "/dashboards/cluster-health?range=6h&broker=1"
-    assert client.get("/dashboards/cluster-health-1", headers={"Warren-Refresh": "1"}).status_code == 200
 
 
 def test_metric_menu_has_no_duplicates_or_internals():

@@ -90,7 +90,7 @@ def test_the_status_line_shows_each_state(shop, rf):
 def test_raising_delivery_counts_is_an_audited_opt_in(shop):
     user = make_user("maya", Role.ADMINISTRATOR)
     admin, api = client_of(user), make_api_client(user)
-    form = admin.get(f"{DIALOGS}/add?broker={shop.pk}&queue=*&raise_delivery_counts=on").text
+    form = admin.get(f"{DIALOGS}/add?broker={shop.pk}&include=*&raise_delivery_counts=on").text
     assert safety.DELIVERY_COUNT_RISK in form
     assert "checked" not in form.partition('name="raise_delivery_counts"')[2].partition(">")[0]
     for option in {"raise_delivery_counts": "on"}, {}:
@@ -102,12 +102,12 @@ def test_raising_delivery_counts_is_an_audited_opt_in(shop):
     assert [entry.intent["raise_delivery_counts"] for entry in entries] == [True, False, True]
 
 
-def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_released_call(shop):
+def test_one_queue_of_a_pattern_can_be_stopped_but_not_by_a_call_without_a_mode(shop):
     rule = shop.auto_scan_rules.create(mode="collect")
     for queue in "a.dlq", "b.dlq":
         rule.collected.create(broker=shop, vhost="eu", queue=queue)
     admin = client_of(make_user("maya", Role.ADMINISTRATOR))
-    values = {"broker": shop.pk, "vhost": "eu", "queue": "a.dlq", "mode": "scan"}
+    values = {"broker": shop.pk, "vhost": "eu", "include": "a.dlq", "mode": "scan"}
     assert admin.post(f"{DIALOGS}/add", {**values, "scan_queues": "["}).status_code == 422
     assert admin.post(f"{DIALOGS}/add?next=//other.invalid", values).url == f"{PAGE}#scans"
     api = make_api_client(make_user("leo", Role.ADMINISTRATOR))

@@ -170,7 +170,7 @@ def test_secret_appears_nowhere(
     scan_queue(here, vhost)
 
     MaskingRule.objects.create(kind="path", pattern="customer.name")
-    starts = (f"{base}/dead-letters/queue?{planted}", f"{base}/archive?{planted}", "/failure-groups", "/replays")
+    starts = (f"{base}/dead-letters/queue?{planted}", f"{base}/archive?{planted}", "/dead-letters", "/replays")
     seen = {f"before reindexing: {url}": client.get(url).text for url in starts}
     seen |= {f"before reindexing: {url}": call("GET", url).text for url in ("/failure-groups", group_api)}
     run_scan_jobs()
@@ -266,7 +266,7 @@ def test_error_text_of_messages_requires_the_peek_permission(here: Broker, vhost
     pages = (
         (make_operator("omar", here, Permission.PEEK), f"/replays/{job.pk}"),
         (make_user("vera", Role.VIEWER), f"/replays/{job.pk}"),
-        (outsider, f"/brokers/{here.pk}/archive?vhost=other&name=dead&group={key}"),
+        (outsider, f"/brokers/{here.pk}/dead-letters/messages?archived=1&vhost=other&name=dead&group={key}"),
     )
     assert ["No account for" in Page.open(signed_in(user), url).text for user, url in pages] == [True, False, False]
 

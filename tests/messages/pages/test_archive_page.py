@@ -6,6 +6,7 @@ from urllib.parse import urlencode
 
 import pytest
 from django.test import Client
+from django.urls import reverse
 
 from brokers.jobs.models import Job
 from brokers.messages.archive import archiving
@@ -24,8 +25,13 @@ pytestmark = pytest.mark.gate
 DELETE = "Delete archived messages"
 
 
-def build_url(broker: Broker, vhost: str, **more: str) -> str:
-    return f"/brokers/{broker.pk}/archive?{urlencode({'vhost': vhost, 'name': 'dead', **more})}"
+def build_url(broker: Broker, vhost: str) -> str:
+    return f"/brokers/{broker.pk}/archive?{urlencode({'vhost': vhost, 'name': 'dead'})}"
+
+
+def build_search_url(broker: Broker, vhost: str, text: str) -> str:
+    query = {"vhost": vhost, "name": "dead", "archived": "1", "text": text}
+    return reverse("pages:scan_messages", args=[broker.pk], query=query)
 
 
 def archive_and_sign_in(here: Broker, vhost: str) -> Client:
@@ -37,12 +43,11 @@ def test_archive_lists_queues_and_searches_messages(here: Broker, vhost: str, sh
     client = archive_and_sign_in(here, vhost)
     for scope in ("/archive", f"/brokers/{here.pk}/archive?vhost={vhost}"):
         assert "9 messages from 1 queue are waiting for a replay." in read_html(client.get(scope))
-    assert client.get(f"/brokers/{here.pk}/inbox?vhost=v")["Location"] == f"/brokers/{here.pk}/archive?vhost=v"
     assert "The archive is empty" in read_html(client.get("/archive?vhost=other"))
-    page = read_html(client.get(build_url(here, vhost, text="CardRefused"), follow=True))
+    page = read_html(client.get(build_search_url(here, vhost, text="CardRefused"), follow=True))
     assert "Replay 3…" in page
     assert "ProviderTimeout" not in page
-    assert "No matching messages" in Page.open(client, build_url(here, vhost, text="nowhere")).text
+    assert "No matching messages" in Page.open(client, build_search_url(here, vhost, text="nowhere")).text
 
 
 def test_deleting_requires_typing_the_queue_name(here: Broker, vhost: str, shop: Shop) -> None:

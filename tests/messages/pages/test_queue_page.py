@@ -145,7 +145,9 @@ def test_pending_replay_prevents_purging_and_archiving(here: Broker, vhost: str,
 
 def test_empty_selection_replays_nothing(here: Broker, vhost: str, shop: Shop) -> None:
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    answer = client.get(f"/brokers/{here.pk}/replay", {"vhost": vhost, "queue": "dead", "ticked": "1"}, follow=True)
+    answer = client.get(
+        f"/brokers/{here.pk}/dead-letters/replay", {"vhost": vhost, "name": "dead", "ticked": "1"}, follow=True
+    )
     assert "Nothing was selected." in read_html(answer)
 
 
@@ -172,8 +174,10 @@ def test_messages_in_an_ordinary_queue_are_not_grouped(here: Broker, vhost: str,
     assert "Message 1 of 1" in page
     assert "{ &quot;order&quot;: 7, &quot;paid&quot;: true }" in page
     assert "Failure groups" not in page
-    chosen = urlencode({"vhost": vhost, "queue": "letters.out", "to": "queue"})
-    assert "Move messages from" in read_html(client.get(f"/brokers/{here.pk}/replay?{chosen}", follow=True))
+    chosen = urlencode({"vhost": vhost, "name": "letters.out", "to": "queue"})
+    assert "Move messages from" in read_html(
+        client.get(f"/brokers/{here.pk}/dead-letters/replay?{chosen}", follow=True)
+    )
 
 
 def test_page_warns_about_the_delivery_limit_before_peeking(here: Broker, vhost: str, shop: Shop) -> None:

@@ -19,7 +19,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.messages.actions.archive import count_archived_messages_per_queue
 from tests.brokers.messages.test_messages_api import Call, call
-from tests.messages.pages.test_archive_page import build_url
+from tests.messages.pages.test_archive_page import build_search_url, build_url
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.builders import make_user
 from tests.support.messages.dead_letters import Shop, enqueue_replay, run_job_inline
@@ -52,11 +52,11 @@ def test_copies_are_replayed_only_after_they_are_moved(here: Broker, vhost: str,
     assert f"{safety_copies.REDELIVERED} View job {job.pk}" in Page.open(client, "/archive").text
     assert "Not included: 4 archived messages" in Page.open(client, build_url(here, vhost)).text
 
-    page = Page.open(client, f"/brokers/{here.pk}/archive/safety-copies?vhost={vhost}&name=dead&replay={job.pk}")
+    page = Page.open(client, f"/brokers/{here.pk}/archive/copies?vhost={vhost}&name=dead&replay={job.pk}")
     assert "1 value masked" in page.text
     assert "hunter2" not in page.text
     assert "2 messages from 1 queue are waiting" in page.follow("Allow replay…").press("Allow replay").text
-    assert "Replay 2…" in Page.open(client, build_url(here, vhost, text="order")).text
+    assert "Replay 2…" in Page.open(client, build_search_url(here, vhost, text="order")).text
     replay_archive(here, vhost)
     assert shop.bodies("work") == BODIES
     assert safety_copies.get_safety_copies().count() == 2

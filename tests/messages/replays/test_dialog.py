@@ -3,7 +3,6 @@
 # ruff: noqa: F811 - the imported fixture is a parameter
 
 import json
-from urllib.parse import parse_qs, urlsplit
 
 import pika
 import pytest
@@ -46,15 +45,6 @@ def run_and_receive(shop):
     return [
         (one.routing_key, sent.headers["x-retries"], sent.headers.get("tenant")) for one, sent, _ in shop.take("work")
     ]
-
-
-def test_old_url_redirects_with_its_parameters(watched_broker, admin):
-    old = f"/brokers/{watched_broker.pk}/replay?vhost=%2F&queue=a+b&inbox=1&group=1&group=2&text=x"
-    new = urlsplit(admin.get(old).url)
-    assert new.path.endswith("/dead-letters/replay")
-    expected = {"vhost": ["/"], "name": ["a b"], "archived": ["1"], "group": ["1", "2"], "text": ["x"]}
-    assert parse_qs(new.query) == expected
-    assert "/dead-letters/delete?" in admin.get(f"{old}&to=nowhere").url
 
 
 @pytest.mark.slow

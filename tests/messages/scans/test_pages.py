@@ -68,8 +68,8 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
     assert "Replay 1…" in fetch_page_text(admin, f"{messages}&text=%22order_id%22:+%22ord-123%22")
     assert "Replay 14…" in fetch_page_text(admin, f"{messages}&field=body.currency&value=XAU")
     assert "No matching messages" in fetch_page_text(admin, f"{messages}&field=nothing&group=%00&digest=zz&page=x")
-    assert "200 messages in 8 groups" in fetch_page_text(admin, "/failure-groups")
-    assert "NullPointer" not in fetch_page_text(admin, "/failure-groups?text=deadlock")
+    assert "200 messages in 8 groups" in fetch_page_text(admin, "/dead-letters")
+    assert "NullPointer" not in fetch_page_text(admin, "/dead-letters?group_text=deadlock")
     assert set(AuditEntry.objects.filter(action__startswith="letters").values_list("action", "outcome")) == {
         ("letters.scan", "done")
     }
@@ -140,7 +140,7 @@ def test_partial_scan_shows_how_many_messages_it_covers(here: Broker, vhost: str
 def test_scan_requires_the_peek_permission(here: Broker, vhost: str, shop: Shop, role: Role) -> None:
     scan_queue(here, vhost)
     client, page, group = client_of(make_user("v", role)), build_queue_url(here, vhost), find_group_url("CardRefused")
-    assert "CardRefused" not in fetch_page_text(client, page) + fetch_page_text(client, "/failure-groups")
+    assert "CardRefused" not in fetch_page_text(client, page) + fetch_page_text(client, "/dead-letters")
     for url in (group, page.replace("/queue?", "/messages?"), page.replace("/queue?", "/scan/progress?")):
         assert client.get(url).status_code == 403
     for url in (page.replace("/queue?", "/scan?"), group.replace("/group?", "/group/silence?")):
@@ -153,6 +153,6 @@ def test_group_list_offers_a_rescan_if_the_queue_has_grown(here: Broker, vhost: 
     admin.post(build_queue_url(here, vhost).replace("/queue?", "/scan?"))
     run_scan_jobs()
     append_snapshot(here, {Kind.QUEUE: [build_dead_letter_queue(vhost, "dead", ("work",), ready=830)]})
-    page = fetch_page_text(admin, "/failure-groups")
+    page = fetch_page_text(admin, "/dead-letters")
     assert "630 messages were not grouped. Grouped 200" in page
     assert "630 Peek again" in page

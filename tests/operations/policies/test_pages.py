@@ -65,9 +65,7 @@ def test_new_policy_is_prefilled_from_the_effective_policy(shop, admin, any_brok
     assert (saved["pattern"], saved["priority"]) == (r"^orders\.created$", 5)
     assert saved["definition"] == _DEAD_LETTERS["definition"]
     assert "Edit policy orders.created" in Page.open(admin, f"{url}/edit", vhost=vhost, queue="orders.created").text
-    # The URL from before policies had a page.
-    page = Page.open(admin, f"/brokers/{shop.pk}/policies", vhost=vhost, policy="dead")
-    assert "orders.created classic queue Overridden" in page.text
+    assert "orders.created classic queue Overridden" in Page.open(admin, url, vhost=vhost, name="dead").text
     answer = Page.open(admin, f"/brokers/{shop.pk}/policies", vhost=vhost, queue="orders.created")
     assert "orders.created applies. Also matching: dead." in answer.text
 

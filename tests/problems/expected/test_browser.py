@@ -45,7 +45,7 @@ def test_one_dialog_silences_weekly_and_until_worse(
     dialog.get_by_label("This time only").check()
     dialog.get_by_role("button", name="Silence").click()
     expect(page.locator("#main")).to_contain_text("Silenced by admin until it gets worse")
-    page.goto(f"{dashboard_server.url}/expected")
+    page.goto(f"{dashboard_server.url}/silenced")
     assert find_axe_violations(page) == []
     page.get_by_role("button", name="End now").click()
     expect(page.locator("#main")).not_to_contain_text("Until it gets worse")

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import re
-import runpy
 import subprocess
 import sys
-from urllib.parse import urljoin
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -45,14 +43,6 @@ def test_every_help_link_has_a_target(member_client):
         response = member_client.get(f"/manual/{file}")
         assert response.status_code == 200, target
         assert f'id="{anchor or "content"}"' in response.getvalue().decode(), target
-
-
-def test_pages_of_earlier_releases_redirect(member_client):
-    redirects = runpy.run_path(str(BASE_DIR / "docs/site/hooks.py"))["REDIRECTS"]
-    for file in redirects:
-        html = member_client.get(f"/manual/{file}").getvalue().decode()
-        url, _, anchor = urljoin(f"/manual/{file}", re.search(r'url=([^"]+)', html)[1]).partition("#")
-        assert f'id="{anchor or "content"}"' in member_client.get(url).getvalue().decode(), file
 
 
 @pytest.mark.parametrize("file", ["missing.html", "guides/", "../pyproject.toml", "%00", "a" * 300])
