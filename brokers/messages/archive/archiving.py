@@ -18,7 +18,6 @@ from brokers.messages.archive.consume_loop import Archiver, ArchiveResult
 from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.groups import VERSION
-from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import ArchivedMessage, FailureGroup, Place
 from brokers.messages.peek.planning import PeekMethod
 from brokers.messages.queues import facts
@@ -55,7 +54,7 @@ def get_archived_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[Ar
 def search_archive(
     messages: QuerySet[ArchivedMessage], text: str = "", *, group: str = ""
 ) -> QuerySet[ArchivedMessage]:
-    """Filter archived messages by failure group and by text, for the released API, which answers without a scan.
+    """Filter archived messages by failure group and by text, for the API, which answers without a scan.
 
     The search runs on the decoded content after personal data has been masked.
     """
@@ -74,20 +73,19 @@ def search_archive(
 
 
 def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[ArchivedMessage]:
-    """Filter one queue's messages. Their stored keys can be older or newer than the requested one."""
+    """Filter one queue's messages. A message matches by its stored key, or by the key that it has now."""
     place = messages.values_list("broker_id", "vhost", "queue").first()
     if place is None:
         return messages
     broker_id, vhost, queue = place
-    key_versions = load_key_versions(broker_id, vhost, queue, [key])
     reader = load_content_reader(queue)
+    # Stay fast in a large archive: a message that is listed under another current key remains there.
+    current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
     others = messages.exclude(group_key=key)
-    if key_versions[key] == VERSION:
-        # Stay fast in a large archive: a message that is listed under another current key remains there.
-        current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
+    if current.filter(key=key).exists():
         others = others.exclude(group_key__in=current.values("key"))
     rows = storage.iter_loaded_messages(others.values_list("pk", flat=True))
-    ids = [row.pk for row in rows if reader.read(read_content(row)).is_in_groups(key_versions)]
+    ids = [row.pk for row in rows if reader.read(read_content(row)).group_key == key]
     return messages.filter(group_key=key) | filter_by_ids(messages, ids)
 
 

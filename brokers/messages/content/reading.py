@@ -6,7 +6,7 @@ they publish the original bytes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, Final, TypeVar
@@ -23,9 +23,9 @@ from brokers.messages.content.masking.values import mask_text
 from brokers.messages.content.settings import NO_RULES, ContentSettings, load_settings
 from brokers.messages.content.text_search import build_search_variants
 from brokers.messages.errors import MaskedExportError
-from brokers.messages.groups import Group, compute_group, version_2, version_3
+from brokers.messages.groups import Group, compute_group
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
-from brokers.messages.groups.grouping import VERSION, read_group_and_failure, split_by_listener
+from brokers.messages.groups.grouping import read_group_and_failure, split_by_listener
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
 from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
@@ -212,28 +212,10 @@ class Content:
         message = self.masked_message
         return extract_failure_details(message.properties, message.body, body.value, self.mapped_values)
 
-    def is_in_groups(self, key_versions: Mapping[str, int]) -> bool:
-        """Return whether a current or former group key selects the message. See `groups.former_keys`."""
-        if self.group_key in key_versions or key_versions.get(self._unmasked_cause[0].key, VERSION) <= 4:
-            return True
-        parts = self._get_parts_for_grouping()
-        keys = {key for key, version in key_versions.items() if version <= 3}
-        if keys and version_3.compute_key(*parts, self.mapped_values) in keys:
-            return True
-        keys = {key for key in keys if key_versions[key] <= 2}
-        return bool(keys) and version_2.compute_key(*parts) in keys
-
     def list_former_group_keys(self) -> set[str]:
-        """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
-        parts = self._get_parts_for_grouping()
-        unmapped = compute_group(*parts)
-        return {
-            unmapped.key,
-            self._split_by_listener(unmapped).key,
-            self._unmasked_cause[0].key,
-            version_2.compute_key(*parts),
-            version_3.compute_key(*parts, self.mapped_values),
-        }
+        """Return the message's group keys without its queue's failure mapping, its listener, or both."""
+        unmapped = compute_group(*self._get_parts_for_grouping())
+        return {unmapped.key, self._split_by_listener(unmapped).key, self._unmasked_cause[0].key}
 
     @cached_property
     def mapped_values(self) -> MappedValues:

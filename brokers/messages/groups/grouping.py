@@ -1,7 +1,7 @@
 """Groups failed messages by source queue, reason, message type, exception and listener.
 
 Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored with their notes and
-history. If a change gives some messages another key, increase `VERSION` and keep a way to compute the old key.
+history. If a change gives some messages another key, increase `VERSION`.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ def group_failure(message: Message, failure: Failure, queue: str, reason: str, m
 
 @lru_cache(maxsize=4096)
 def split_by_listener(group: Group, listener: str) -> Group:
-    """Return the part of a group that failed in one listener. Version 4 had only the whole group."""
+    """Return the part of a group that failed in one listener."""
     key = blake2b(f"{group.key}{listener}".encode(errors="replace"), digest_size=16).hexdigest()
     return replace(group, key=key, detail=f"{listener} · {group.detail}", listener=listener)
 

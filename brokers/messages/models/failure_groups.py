@@ -34,7 +34,7 @@ class FailureGroup(models.Model):
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     key = models.CharField(max_length=64)
-    # The last grouping version that found the key in this queue, or 0 if unknown. See `groups.former_keys`.
+    # The last grouping version that found the key in this queue, or 0 if unknown.
     grouping_version = models.PositiveSmallIntegerField(default=0, db_default=0)
     # The exception's type or the dead-letter reason, never the exception's message.
     title = models.TextField(blank=True, default="")

@@ -1,6 +1,6 @@
 """Carries notes and history over to other failure groups when the same messages are grouped differently.
 
-That happens when a failure mapping changes, or when a release reads a library's messages better.
+That happens when a failure mapping changes, or when a scan is analyzed again with a new grouping version.
 """
 
 from __future__ import annotations

@@ -15,7 +15,6 @@ from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, Route, Rows, ScanIndex, load_index
 from brokers.messages.scans.query import match_query, match_text
 from brokers.messages.scans.store import ScanUnavailableError, get_scan_id
-from brokers.messages.scans.successors import match_group_keys
 from brokers.messages.scans.values import iter_values
 from brokers.messages.scans.variants import build_mask_for_variants
 
@@ -127,7 +126,7 @@ def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None
     _require_same_meaning(index, selection, scan_id)
     mask = index.remaining_mask & (index.records["added"] <= scan_id)
     if selection.groups:
-        mask &= match_group_keys(scan, index, selection.groups)
+        mask &= index.build_mask_for_groups(selection.groups)
     if selection.variants:
         mask &= build_mask_for_variants(index, selection.variants)
     if selection.came_back:

@@ -142,7 +142,7 @@ def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMess
         filters = msgspec.structs.replace(filters, text="")
     rows = selected.rows.tolist()
     if not filters.selects_all:
-        matcher = ReplayFilter(filters, load_content_reader(request.queue), key_versions={})
+        matcher = ReplayFilter(filters, load_content_reader(request.queue))
         messages = (stored.raw for stored in iter_messages(found.scan, selected.index, rows))
         rows = (
             row

@@ -166,9 +166,7 @@ class FieldCount(Schema):
 class FailureGroupDetail(FailureGroupItem):
     """A group of failed messages, with its stack trace, histogram, common fields and history."""
 
-    successors: list[str] = Field(
-        description="For a key from an earlier release, its current groups. The first one supplies the description."
-    )
+    successors: list[str] = Field(description="Always empty.")
     stack_trace: str
     variants: list[GroupVariant]
     histogram: list[FailureBucket]

@@ -18,16 +18,15 @@ from brokers.core import clock
 from brokers.messages.archive.archiving import get_archived_messages
 from brokers.messages.content.reading import ContentReader, load_content_reader
 from brokers.messages.errors import MaskedExportError
-from brokers.messages.models import FailureGroup, Scan, ScanGroup
+from brokers.messages.models import FailureGroup, Scan
 from brokers.messages.peek.descriptions import describe_peek
 from brokers.messages.peek.planning import CrashProtection
 from brokers.messages.reading.read_decision import is_raised_limit_allowed
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import SelectedMessages, select_messages
+from brokers.messages.scans.selection import select_messages
 from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, find_latest_scan
-from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.values import ValueCounts
 from brokers.messages.scans.variants import count_variants
 from brokers.polling.stored_capabilities import load_capabilities
@@ -56,7 +55,7 @@ from dashboard.messages.queries.group_list import (
     list_all_failure_groups,
     sort_rows,
 )
-from dashboard.messages.queries.group_page import DeadLetterGroupDetails, get_current_groups_or_404
+from dashboard.messages.queries.group_page import DeadLetterGroupDetails, get_failure_group_or_404
 from dashboard.messages.queries.scan_status import get_scan_status
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
@@ -252,11 +251,10 @@ def get_failure_group(
     """Return one group of failed messages from the queue's latest scan. Requires the permission to peek."""
     key = decode_path_segment(key)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
-        groups = list_successors(scan, key)
-        if not groups:
+        scanned = scan.groups.select_related("group").filter(group__key=key).first()
+        if scanned is None:
             raise Http404("The queue's current scan has no messages in this failure group.")
-        scanned = groups[0]
-        details = DeadLetterGroupDetails(scan, scanned, key)
+        details = DeadLetterGroupDetails(scan, scanned)
         row = DeadLetterGroupRow(
             scan, scanned, details.summary, find_group_owner(load_owners(), scan, details.summary).team, ""
         )
@@ -273,8 +271,6 @@ def get_failure_group(
             "history": [shapes.serialize_history_entry(entry) for entry in history],
             "successors": [],
         }
-        if scanned.group.key != key:
-            body |= _serialize_former_group(key, groups, details.selected_messages)
     return build_json_response(shapes.serialize_failure_group(row) | body)
 
 
@@ -285,8 +281,8 @@ def change_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupSettings
 ) -> shapes.GroupSettings:
     """Silence or unsilence a group of failed messages. Requires the permission to peek."""
-    for group in _get_groups_or_404(request, broker_id, vhost, name, key):
-        acting.set_group_silenced(get_api_actor(request), group, silenced=body.silenced)
+    group = _get_group_or_404(request, broker_id, vhost, name, key)
+    acting.set_group_silenced(get_api_actor(request), group, silenced=body.silenced)
     return body
 
 
@@ -300,8 +296,8 @@ def add_failure_group_note(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupNote
 ) -> Status[dict[str, Any]]:
     """Add a note to a group of failed messages. Requires the permission to peek."""
-    for group in _get_groups_or_404(request, broker_id, vhost, name, key):
-        note = acting.add_note(get_api_actor(request), group, body.text.strip())
+    group = _get_group_or_404(request, broker_id, vhost, name, key)
+    note = acting.add_note(get_api_actor(request), group, body.text.strip())
     return Status(201, shapes.serialize_history_entry(HistoryEntry(note.kind, note.at_ms, note.by_whom, note.text)))
 
 
@@ -311,8 +307,8 @@ def _get_broker_vhost_and_queue(request: HttpRequest, broker_id: int, vhost: str
     return broker, place, decode_path_segment(name)
 
 
-def _get_groups_or_404(request: HttpRequest, broker_id: int, vhost: str, name: str, key: str) -> list[FailureGroup]:
-    return get_current_groups_or_404(
+def _get_group_or_404(request: HttpRequest, broker_id: int, vhost: str, name: str, key: str) -> FailureGroup:
+    return get_failure_group_or_404(
         get_api_rights(request), *_get_broker_vhost_and_queue(request, broker_id, vhost, name), decode_path_segment(key)
     )
 
@@ -362,19 +358,6 @@ def _serialize_message(message: StoredMessage, reader: ContentReader, *, with_bo
         "digest": message.digest,
         "size": message.size,
         "body_omitted": omitted,
-    }
-
-
-def _serialize_former_group(key: str, successors: list[ScanGroup], selected: SelectedMessages) -> dict[str, Any]:
-    first_s, last_s = selected.index.get_failure_time_range(selected.mask)
-    return {
-        "key": key,
-        "successors": [scanned.group.key for scanned in successors],
-        "count": selected.count,
-        "came_back": selected.failed_again_count,
-        "growth": min(selected.count, sum(scanned.growth for scanned in successors)),
-        "first_failure_at": format_timestamp(first_s and first_s * 1000),
-        "last_failure_at": format_timestamp(last_s and last_s * 1000),
     }
 
 

@@ -16,7 +16,6 @@ from django.http import Http404
 from brokers.core.text import formats
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.content.reading import ContentReader, load_content_reader
-from brokers.messages.groups import VERSION
 from brokers.messages.groups.details import FailureDetails
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.messages.scans.fields import (
@@ -30,7 +29,6 @@ from brokers.messages.scans.group_rows import OTHER
 from brokers.messages.scans.index import GroupSummary, Mask, Rows, load_summary
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.scans.successors import list_successors, match_group_keys
 from brokers.registry.models import Broker
 from brokers.timeline.annotations.models import DEPLOY_WINDOW_MS, Annotation
 from dashboard.accounts.guards import require_permission
@@ -39,7 +37,6 @@ from dashboard.messages.queries.group_history import HistoryEntry, load_failure_
 from dashboard.messages.queries.histogram import EventMarker, Histogram, build_histogram
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import get_scan_messages_url
-from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
 SAMPLES: Final = 9
 _MAX_NOTES: Final = 200
@@ -78,35 +75,17 @@ def get_failure_group_or_404(rights: Rights, broker: Broker, vhost: str, queue: 
     return group
 
 
-def find_successor_groups(rights: Rights, scope: ScanScope, key: str) -> list[FailureGroup]:
-    """Return the groups that have replaced a former key in a queue's scans. For any other key, the list is empty."""
-    groups = FailureGroup.objects.filter(broker=scope.broker_id, vhost=scope.vhost, queue=scope.queue)
-    if not (scope.vhost and scope.queue) or groups.filter(key=key, grouping_version=VERSION).exists():
-        return []
-    found = (
-        scanned.group for scan in load_visible_scans(rights, scope).scans for scanned in list_successors(scan, key)
-    )
-    return [group for group in dict.fromkeys(found) if group.key != key]
-
-
-def get_current_groups_or_404(rights: Rights, broker: Broker, vhost: str, queue: str, key: str) -> list[FailureGroup]:
-    """Return the group with this key, or its successors. Raises Http404 or RefusedError."""
-    successors = find_successor_groups(rights, ScanScope(broker.pk, vhost, queue, None), key)
-    return successors or [get_failure_group_or_404(rights, broker, vhost, queue, key)]
-
-
 class DeadLetterGroupDetails:
     """The details of a group of dead letters with the same error.
 
-    If `key` is a former key, `scanned` is its largest successor.
     Properties are computed on first use and can raise ScanUnavailableError.
     """
 
-    def __init__(self, scan: Scan, scanned: ScanGroup, key: str) -> None:
+    def __init__(self, scan: Scan, scanned: ScanGroup) -> None:
         self.scan = scan
         self.scanned = scanned
         self.group = scanned.group
-        self.selection = Selection(groups=(key,))
+        self.selection = Selection(groups=(scanned.group.key,))
 
     @cached_property
     def summary(self) -> GroupSummary:
@@ -250,7 +229,7 @@ class DeadLetterGroupDetails:
     @cached_property
     def _group_membership_mask(self) -> Mask:
         """A boolean mask that selects this group's messages, including those removed since the scan."""
-        return match_group_keys(self.scan, self.selected_messages.index, self.selection.groups)
+        return self.selected_messages.index.build_mask_for_groups(self.selection.groups)
 
     def _list_rows_newest_first(self, mask: Mask) -> Rows:
         index = self.selected_messages.index

@@ -11,7 +11,7 @@ from typing import Any
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.urls import path, reverse
+from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -30,7 +30,6 @@ from dashboard.messages.queries.group_history import build_group_history, load_f
 from dashboard.messages.queries.group_list import find_group_owner
 from dashboard.messages.queries.group_page import (
     DeadLetterGroupDetails,
-    find_successor_groups,
     get_failure_group_or_404,
     split_field_into_label_and_source,
 )
@@ -52,7 +51,7 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
     The `message` query parameter selects which one is shown as an example, and `show` lists extra fields to display.
     """
-    if response := redirect_to_collected(request, broker_id) or _redirect_to_successors(request, broker_id):
+    if response := redirect_to_collected(request, broker_id):
         return response
     rights, group = get_request_rights(request), _get_group_or_404(request, broker_id)
     status = get_scan_status(
@@ -60,7 +59,7 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
     other = load_visible_scans(rights, ScanScope(broker_id, group.vhost, group.queue, not status.is_archive)).scans
     scanned = status.scan.groups.filter(group=group).first() if status.scan else None
-    details = DeadLetterGroupDetails(status.scan, scanned, group.key) if status.scan and scanned else None
+    details = DeadLetterGroupDetails(status.scan, scanned) if status.scan and scanned else None
     notes = details.list_chart_notes(rights) if details else []
     history = build_group_history(group, details.events if details else load_failure_group_events(group), notes)
     context = build_scan_context(group.broker, group.vhost, group.queue, status) | {
@@ -147,18 +146,6 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
             is_partial=bool(scan.limit_reason),
         )
     return context
-
-
-def _redirect_to_successors(request: HttpRequest, broker_id: int) -> HttpResponse | None:
-    vhost, queue, key = (read_param(request.GET, name) for name in ("vhost", "name", "group"))
-    is_archive = is_archive_requested(request.GET)
-    successors = find_successor_groups(get_request_rights(request), ScanScope(broker_id, vhost, queue, is_archive), key)
-    if not successors:
-        return None
-    if len(successors) == 1:
-        return redirect(_build_group_url(successors[0], is_archive=is_archive))
-    messages.info(request, f"This failure group was split into {len(successors)} groups. These are its messages.")
-    return redirect(reverse("pages:scan_messages", args=[broker_id], query=request.GET))
 
 
 def _get_group_or_404(request: HttpRequest, broker_id: int) -> FailureGroup:

@@ -34,7 +34,6 @@ from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
-from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
@@ -263,7 +262,7 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     selected = select_messages(scan, selection)
     index, page = selected.index, Paginator(range(selected.count), PAGE_SIZE).get_page(request.GET.get("page"))
     messages = load_messages_for_display(scan, index, load_content_reader(name), selected.rows[list(page)])
-    groups = [group for key in selection.groups for group in list_successors(scan, key)]
+    groups = scan.groups.filter(group__key__in=selection.groups).order_by("-count", "number")
     names = [load_summary(scan, group).name for group in groups]
     filters = [
         (", ".join(dict.fromkeys(names)) or "Unknown group", replace(selection, groups=())),

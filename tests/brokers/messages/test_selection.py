@@ -16,9 +16,7 @@ KEPT = ((b"x-warren-deaths", DEATH),)
 
 def is_selected(headers: tuple[tuple[bytes, Field], ...], **chosen: str) -> bool:
     message = Delivery(1, False, b"", b"dead", encode_properties(Properties(headers=headers)), b"body")
-    return ReplayFilter(
-        MessageSelection(**chosen), ContentReader(), dict.fromkeys(chosen.get("groups", ()), 0)
-    ).is_selected(message)
+    return ReplayFilter(MessageSelection(**chosen), ContentReader()).is_selected(message)
 
 
 def test_filter_uses_the_original_routing_key() -> None:

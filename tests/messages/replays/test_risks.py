@@ -6,10 +6,9 @@ import pytest
 from brokers.detection.registry import get_detectors
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive.safety_copies import get_safety_copies
-from brokers.messages.groups import compute_group
 from brokers.messages.replay.preview.dry_run import dry_run_replay
 from brokers.messages.replay.recovery import ledger
-from brokers.messages.replay.spec import MessageSelection, Spec, Target
+from brokers.messages.replay.spec import Spec, Target
 from brokers.rabbitmq.amqp10.session import Session
 from brokers.registry.connections import get_amqp_address
 from dashboard.messages.queries.group_list import build_group_rows
@@ -19,7 +18,7 @@ from tests.messages.replays.test_selections import url
 from tests.messages.replays.test_undo import open_job, run_job
 from tests.support.messages.collecting import confirm_collecting
 from tests.support.messages.dead_letters import Shop, register_test_broker, replay
-from tests.support.messages.scans import read_messages, scan_queue
+from tests.support.messages.scans import scan_queue
 from tests.support.rabbitmq.local_cluster import LocalCluster
 from tests.support.waiting import wait_until
 from tests.support.warren.detectors import run_detector
@@ -67,11 +66,7 @@ def test_listeners_have_their_own_groups_and_queues(watched_broker, vhost, shop,
     run_job()
     assert [Dialog(admin, one).fields["to_queue"] for one in (index, sync)] == ["work", ""]
     assert "Another listener’s" in Dialog(admin, sync).submit(to="queue", to_queue="work").text
-
-    raw = read_messages(scan, [3])[0].raw
-    former = MessageSelection(groups=(compute_group(raw.properties, raw.body).key,))
-    replay(watched_broker, vhost, "error", target=Target("queue", queue="work"), select=former)
-    assert shop.bodies("work") == [b"index", b"index", b"sync"]
+    assert shop.bodies("work") == [b"index"]
 
 
 def test_amqp10_clients_need_a_confirmation(watched_broker, vhost, shop, admin, api, request):

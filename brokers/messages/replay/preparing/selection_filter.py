@@ -23,12 +23,8 @@ class ReplayFilter:
     twice selects the first two of them.
     """
 
-    def __init__(self, selection: MessageSelection, reader: ContentReader, key_versions: Mapping[str, int]) -> None:
-        """Create a filter that sees only masked content, so that users can't use it to guess masked values.
-
-        `key_versions` is the result of `load_key_versions` for the selected groups.
-        """
-        self._key_versions = key_versions
+    def __init__(self, selection: MessageSelection, reader: ContentReader) -> None:
+        """Create a filter that sees only masked content, so that users can't use it to guess masked values."""
         self._reader = reader
         self._unmasked_reader = reader.without_masking()
         if selection.from_scan is not None:
@@ -64,7 +60,7 @@ class ReplayFilter:
         content = self._reader.read(message)
         if self._reader.has_masking_rules and not self._matches_content(content):
             return False
-        return not chosen.groups or group_key in chosen.groups or content.is_in_groups(self._key_versions)
+        return not chosen.groups or group_key in chosen.groups or content.group_key in chosen.groups
 
     def _matches_content(self, content: Content) -> bool:
         chosen = self._selection

@@ -11,7 +11,6 @@ import msgspec
 
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
-from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.peek import peeking
 from brokers.messages.peek.descriptions import describe_peek
@@ -248,8 +247,7 @@ class _Forecast:
         self._destinations: dict[str, Destination] = {}
         self._safety_copies = 0
         self._rejection_risk = ""
-        key_versions = load_key_versions(source.pk, spec.vhost, spec.queue, spec.select.groups)
-        self._filter = ReplayFilter(spec.select, self._reader, key_versions)
+        self._filter = ReplayFilter(spec.select, self._reader)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
         self._masked_keys: dict[bytes, str] = {}

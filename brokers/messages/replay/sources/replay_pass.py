@@ -7,7 +7,6 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.archive.safety_copies import get_safety_copies, store_safety_copies
 from brokers.messages.content.reading import load_content_reader
 from brokers.messages.errors import ReplayError
-from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.queues.facts import get_api_as_management_user
 from brokers.messages.replay import attachment
@@ -217,8 +216,7 @@ class ReplayAttempt:
         """
         reader = load_content_reader(self.spec.queue)
         selection = attachment.resolve_selection(self.spec, self._attachment)
-        key_versions = load_key_versions(self.source.pk, self.spec.vhost, self.spec.queue, selection.groups)
-        message_filter = ReplayFilter(selection, reader, key_versions)
+        message_filter = ReplayFilter(selection, reader)
         keys = PreviousReplayKeys(self.spec.keys)
         extra = 0
         for line in ledger.iter_logged_messages(self.running.job.pk):

@@ -10,11 +10,12 @@ import pytest
 from brokers.core import clock
 from brokers.messages.content.models import FailureMapping, MaskingRule
 from brokers.messages.content.reading import MASK, load_content_reader
+from brokers.messages.groups import compute_group
 from brokers.messages.models import FailureGroup
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
+from tests.brokers.messages.test_groups import DIED
 from tests.brokers.rabbitmq.libraries.samples import Sample
-from tests.brokers.rabbitmq.libraries.test_messages import MISREAD, RELEASED_KEYS
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_broker, make_user
 from tests.support.messages.dead_letters import Shop
@@ -81,26 +82,24 @@ def test_mapping_does_not_reveal_masked_values() -> None:
 
 @pytest.mark.slow
 def test_notes_follow_messages_into_their_new_groups(watched_broker: Broker, vhost: str, shop: Shop) -> None:
-    sample = MISREAD["Rascal"]
+    sample = Sample("", DIED | {"rascal": {"error": {"message": "db timeout"}}})
     for tenant in "ab":
         properties = pika.BasicProperties(headers=sample.headers | {"tenant": tenant}, **sample.properties)
         shop.channel.basic_publish("", "dead", sample.body.encode(), properties)
-    released = FailureGroup.objects.create(
+    unmapped = FailureGroup.objects.create(
         broker=watched_broker,
         vhost=vhost,
         queue="dead",
-        key=RELEASED_KEYS["Rascal"],
+        key=compute_group(sample.message.properties, sample.message.body).key,
         read_ms=clock.now_ms(),
         silenced=True,
     )
-    released.events.create(kind="note", at_ms=1, text="Ticket 7")
+    unmapped.events.create(kind="note", at_ms=1, text="Ticket 7")
 
     def scan_notes() -> list[tuple[bool, list[str]]]:
         groups = [one.group for one in scan_queue(watched_broker, vhost).groups.order_by("number")]
-        assert released not in groups
         return [(group.silenced, sorted(event.text for event in group.events.all())) for group in groups]
 
-    assert scan_notes() == [(True, ["Ticket 7"])]
     FailureMapping.objects.create(pattern="dead", group_by="header.tenant")
     assert scan_notes() == [(True, ["Ticket 7"])] * 2
     FailureGroup.objects.latest("pk").events.create(kind="note", at_ms=2, text="Ticket 8")

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.messages.content.failure_time import read_failure_time
-from brokers.messages.groups import compute_group, version_2, version_3
+from brokers.messages.groups import compute_group
 from brokers.messages.replay.preparing.outgoing import REPLAYS, MessagePreparer, Outgoing
 from brokers.messages.replay.routing.origin import SourceFinder
 from brokers.messages.replay.spec import Edit, Target
@@ -24,41 +24,6 @@ from tests.brokers.messages.test_groups import DIED, group_of
 from tests.brokers.messages.test_libraries import envelope
 from tests.brokers.rabbitmq.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.support.cases import all_cases
-
-PYDANTIC = """Traceback (most recent call last):
-  File "app.py", line 3, in ship
-    Parcel(weight="heavy")
-pydantic_core.ValidationError: 1 validation error for Parcel
-weight
-  Input should be a valid integer
-    For further information visit https://errors.pydantic.dev/2/v/int_parsing
-"""
-MISREAD = {
-    "pydantic": Sample("", DIED, json.dumps({"actor_name": "ship", "options": {"traceback": PYDANTIC}}), {}),
-    "actor": Sample("", DIED, json.dumps({"queue_name": "orders", "actor_name": "ship", "options": {}}), {}),
-    "name": Sample("", DIED | {"x-error": "Customer Zoë not found"}),
-    "Rascal": Sample("", DIED | {"rascal": {"error": {"message": "db timeout"}}}),
-}
-# Computed by grouping version 2.
-RELEASED_KEYS = {
-    "Spring": "d9a97f66906079df18ff2e075b3270ec",
-    "MassTransit": "806f60a437e70e67ba76dda25e7bddb5",
-    "MassTransit, skipped": "b112e5f69a18596eef166c95dede7486",
-    "NServiceBus, after delayed retries": "e8e1a995c259ae032782244dceb03741",
-    "Rebus": "806f60a437e70e67ba76dda25e7bddb5",
-    "Wolverine": "8215d06df45da0f4997ff16ad685a7d0",
-    "EasyNetQ, Newtonsoft": "d2b33e6c168591f7fbdb2674e9f72fb9",
-    "EasyNetQ, System.Text.Json": "d2b33e6c168591f7fbdb2674e9f72fb9",
-    "EasyNetQ, base64": "d2b33e6c168591f7fbdb2674e9f72fb9",
-    "Sneakers": "27af3762ee05366d48c7397ee1d658b8",
-    "Sneakers, wrapped": "27af3762ee05366d48c7397ee1d658b8",
-    "Watermill": "feccbf24054d3c46627f90c1415646c1",
-    "Moleculer": "b610bf5a762c2e9f5d92e2fc71ae5783",
-    "pydantic": "c1388c64425121aecc340139b9787132",
-    "actor": "fc057c8e00bf9ba9602b76bdec89d6a6",
-    "name": "102eaf24d4ca1fb695d260293929dd44",
-    "Rascal": "87d4ffd5e12ac627b668f8dd0a9cc6ca",
-}
 
 
 def prepare(properties: bytes, body: bytes, edit: Edit | None = None) -> Outgoing:
@@ -76,12 +41,6 @@ def test_failure_is_read(name: str) -> None:
     message = SAMPLES[name].message
     assert compute_group(message.properties, message.body).title == SAMPLES[name].title
     assert may_drop_headers(message.properties, message.body) == name.startswith(("EasyNetQ", "Sneakers", "Moleculer"))
-
-
-@all_cases(("name", "key"), RELEASED_KEYS.items())
-def test_released_group_key_can_still_be_found(name: str, key: str) -> None:
-    message = (SAMPLES | MISREAD)[name].message
-    assert version_2.compute_key(message.properties, message.body) == key
 
 
 def test_actors_without_a_traceback_have_their_own_groups() -> None:
@@ -170,8 +129,7 @@ def test_malformed_wrappers_never_raise(value: Any, kind: int) -> None:
         {"actor_name": value, "options": value},
     ):
         body = json.dumps(fields).encode()
-        assert len(compute_group(NONE, body).key) == len(version_2.compute_key(NONE, body))
-        assert version_3.compute_key(NONE, body) == compute_group(NONE, body).key
+        assert len(compute_group(NONE, body).key) == 32
         assert (read_failure_time(NONE, body) or 1) > 0
         out = prepare(NONE, body)
         assert out.held or decode_headers(out.properties)

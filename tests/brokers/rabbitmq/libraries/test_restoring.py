@@ -127,7 +127,7 @@ def test_unwrapped_message_is_not_copied_to_other_queues() -> None:
 )
 def test_source_queue_does_not_replace_the_routing_key(sample: Sample) -> None:
     assert send(sample, Target("exchange", exchange="orders")).routing_key == b"order.created"
-    assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader(), {}).is_selected(deliver(sample))
+    assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader()).is_selected(deliver(sample))
     out = send(sample, Target("origin"))
     assert (out.exchange, out.routing_key) == (b"", b"shop.shipping")
 
