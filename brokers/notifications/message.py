@@ -119,11 +119,6 @@ def to_plain_line(text: str) -> str:
     return "".join(character for character in text[:300] if character.isprintable())
 
 
-def get_legacy_incident_key(rule: str, broker: str) -> str:
-    """Return the incident key that older versions of Warren used for this rule and broker."""
-    return f"{rule} on {broker}"
-
-
 def serialize_notification(message: Message) -> dict[str, object]:
     """Convert a message to JSON for `Notification.message`."""
     column: dict[str, object] = msgspec.to_builtins(message)

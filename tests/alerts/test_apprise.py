@@ -40,6 +40,7 @@ MESSAGE = Message(
     "critical",
     "Orders wait",
     "shop",
+    incidents=("warren-7",),
 )
 ADDRESSES = {
     "slack://T1JJ3T3L2/A1BRTD4JD/TIiajkdnlazkcOXrIdevi7FQ/?redirect=yes": "hooks.slack.com",
@@ -216,20 +217,6 @@ def test_incident_closes_after_rule_and_broker_are_renamed(caught: CapturedReque
     assert deliver_events(pager, caught, now) == [("resolve", one)]
 
 
-def test_incident_opened_by_an_earlier_version_is_closed(caught: CapturedRequests, pager: Channel) -> None:
-    rule, shop, now = make_rule("Orders wait"), make_broker("shop"), now_ms()
-    alerts = make_alerts(rule, shop, "a", fired_ms=now - 30 * MINUTE)
-    create_due_notifications(now - 29 * MINUTE)
-    old = Notification.objects.get()
-    del old.message["incidents"]
-    old.save()
-    old.recipients.update(incidents=["Orders wait on shop"])  # see test_recipient_migration.py
-    assert deliver_events(pager, caught, now - 28 * MINUTE) == [("trigger", "Orders wait on shop")]
-    rename(rule, shop)
-    end_alerts(*alerts, at_ms=now - MINUTE)
-    assert deliver_events(pager, caught, now) == [("resolve", "Orders wait on shop")]
-
-
 def test_incidents_left_open_by_a_timeout_are_closed_later(
     caught: CapturedRequests, pager: Channel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -254,8 +241,8 @@ def test_trigger_and_resolve_events_share_a_deduplication_key(caught: CapturedRe
         assert attempt_delivery(pager, message, "k").is_delivered
     events = [json.loads(body) for _, body in caught]
     assert [(one["event_action"], one["dedup_key"]) for one in events] == [
-        ("trigger", "Orders wait on shop"),
-        ("resolve", "Orders wait on shop"),
+        ("trigger", "warren-7"),
+        ("resolve", "warren-7"),
     ]
 
 
@@ -267,12 +254,10 @@ def test_opsgenie_alert_is_opened_and_closed(caught: CapturedRequests) -> None:
         assert attempt_delivery(opsgenie, msgspec.structs.replace(MESSAGE, severity=severity), "k").is_delivered
         [(address, body)] = caught
         assert address == "https://api.eu.opsgenie.com/v2/alerts"
-        assert (json.loads(body)["priority"], json.loads(body)["alias"]) == (priority, "Orders wait on shop")
+        assert (json.loads(body)["priority"], json.loads(body)["alias"]) == (priority, "warren-7")
     caught.clear()
     assert attempt_delivery(opsgenie, msgspec.structs.replace(MESSAGE, status="resolved"), "k").is_delivered
-    assert [address for address, _ in caught] == [
-        "https://api.eu.opsgenie.com/v2/alerts/Orders%20wait%20on%20shop/close"
-    ]
+    assert [address for address, _ in caught] == ["https://api.eu.opsgenie.com/v2/alerts/warren-7/close"]
 
 
 def test_pagerduty_and_slack_payloads_contain_title_and_details(caught: CapturedRequests) -> None:

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, quote, urlencode, urlsplit
 
 from django.conf import settings
 
-from brokers.notifications.message import Message, get_legacy_incident_key
+from brokers.notifications.message import Message
 
 
 class KnownService(NamedTuple):
@@ -88,9 +88,7 @@ def list_incident_keys(url: str, message: Message) -> tuple[str, ...]:
     if message.still and not (message.recipients or message.incidents):
         return ()
     # Tests are never resolved, so each needs a unique key to page someone again.
-    unnamed = (
-        get_legacy_incident_key(message.rule, message.broker) if message.rule else f"{message.title} ({message.at_ms})"
-    )
+    unnamed = f"{message.title} ({message.at_ms})"
     return message.recipients or message.incidents or (unnamed,)
 
 
