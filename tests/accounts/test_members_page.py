@@ -98,7 +98,13 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
     shop = make_broker("shop")
     answer = client.post(
         "/settings/members/add",
-        {"username": "ines", "role": "operator", "broker": str(shop.pk), "vhost_pattern": "tenant-*"},
+        {
+            "username": "ines",
+            "role": "operator",
+            "broker": str(shop.pk),
+            "vhost_pattern": "tenant-*",
+            "credential": "password",
+        },
     )
     password = answer.context["password"]
     assert password in read_html(answer)
@@ -126,7 +132,9 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
     ],
 )
 def test_invalid_form_adds_no_member(client: Client, admin: User, form: dict[str, str], detail: str) -> None:
-    answer = client.post("/settings/members/add", {"username": "ines", "role": "viewer", **form})
+    answer = client.post(
+        "/settings/members/add", {"username": "ines", "role": "viewer", "credential": "password", **form}
+    )
     assert answer.status_code == 422
     assert detail in read_html(answer)
     assert User.objects.count() == 1

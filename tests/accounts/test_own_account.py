@@ -92,7 +92,7 @@ def test_first_administrator_is_not_forced_to_change_password(client: Client) ->
 def test_new_token_is_shown_once(client: Client) -> None:
     user = make_user("mara", Role.VIEWER)
     client.force_login(user)
-    answer = client.post("/account/tokens", {"name": "<ci>", "lifetime": "30"})
+    answer = client.post("/account/tokens", {"name": "<ci>", "lifetime": "30", "role": "administrator"})
     row = ApiToken.objects.get()
     text = answer.context["made"]
     assert text in read_html(answer)
@@ -117,10 +117,12 @@ def test_token_can_be_limited_to_one_visible_broker(client: Client) -> None:
     assert "read-only on shop" in read_html(client.post("/account/tokens", asked))
 
 
-@pytest.mark.parametrize("wrong", [{"name": ""}, {"name": "x" * 81}, {"lifetime": "9999"}])
+@pytest.mark.parametrize("wrong", [{"name": ""}, {"name": "x" * 81}, {"lifetime": "9999"}, {"role": ""}])
 def test_invalid_form_creates_no_token(client: Client, wrong: dict[str, str]) -> None:
     client.force_login(make_user("mara"))
-    assert client.post("/account/tokens", {"name": "ci", "lifetime": "30", **wrong}).status_code == 422
+    assert (
+        client.post("/account/tokens", {"name": "ci", "lifetime": "30", "role": "viewer", **wrong}).status_code == 422
+    )
     assert not ApiToken.objects.exists()
 
 
@@ -129,7 +131,7 @@ def test_tokens_per_user_are_limited(client: Client) -> None:
     client.force_login(user)
     for number in range(50):
         tokens.create_token(user, str(number))
-    answer = client.post("/account/tokens", {"name": "ci", "lifetime": "30"})
+    answer = client.post("/account/tokens", {"name": "ci", "lifetime": "30", "role": "administrator"})
     assert answer.status_code == 422
     assert "Revoke one first" in read_html(answer)
 

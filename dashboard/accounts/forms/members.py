@@ -110,8 +110,7 @@ class TokenForm(forms.Form):
 
     name = forms.CharField(label="Name", max_length=80, error_messages={"required": "Enter a name for the token."})
     lifetime = forms.ChoiceField(label="Expires after", choices=LIFETIMES, initial="90")
-    # Optional, so that scripts written for earlier versions keep working.
-    role = forms.ChoiceField(label="Permissions", choices=ROLES, initial=Role.ADMINISTRATOR.value, required=False)
+    role = forms.ChoiceField(label="Permissions", choices=ROLES, initial=Role.ADMINISTRATOR.value)
     broker = BrokerChoiceField(
         Broker.objects.none(),
         label="Brokers",
@@ -144,8 +143,7 @@ class TokenForm(forms.Form):
         self.fields["broker"].queryset = rows.filter(pk__in=visible_ids)  # type: ignore[attr-defined]
 
     def clean_role(self) -> Role:
-        """Return the token's maximum role, which defaults to administrator."""
-        return Role(self.cleaned_data["role"] or Role.ADMINISTRATOR)
+        return Role(self.cleaned_data["role"])
 
     def clean(self) -> dict[str, Any] | None:
         """Enforce the limit on tokens per user."""
@@ -258,8 +256,7 @@ class NewMemberForm(GrantForm):
         max_length=USERNAME_MAX_LENGTH,
         error_messages={"required": "Enter a username."},
     )
-    # Optional, because earlier versions had no such field and always created a temporary password.
-    credential = forms.ChoiceField(label="Sign-in method", choices=CREDENTIALS, initial="invitation", required=False)
+    credential = forms.ChoiceField(label="Sign-in method", choices=CREDENTIALS, initial="invitation")
     field_order = ["username", "credential", "role", "broker", "vhost_pattern", "may"]
 
     def clean_username(self) -> str:

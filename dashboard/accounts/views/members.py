@@ -70,7 +70,7 @@ def add_user(request: HttpRequest) -> HttpResponse:
     """Add a member with an initial role. Their invitation link or temporary password is shown only once."""
     form = NewMemberForm(request.POST if request.method == "POST" else None)
     if request.method == "POST" and "preview" not in request.POST and form.is_valid():
-        credential = acting.Credential(form.cleaned_data["credential"] or acting.Credential.PASSWORD)
+        credential = acting.Credential(form.cleaned_data["credential"])
         try:
             person, secret = acting.add_member(
                 get_request_actor(request), form.cleaned_data["username"], *form.scope, credential=credential
