@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
@@ -31,8 +30,6 @@ class WarrenCommand(BaseCommand):
             PARSERS[subcommand](parser)
         elif subcommand in LOCAL_PARSERS:
             LOCAL_PARSERS[subcommand](parser)
-        # Ignored, but existing scripts pass it.
-        parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
         return parser
 
     def write_note_to_stderr(self, detail: str) -> None:

@@ -5,6 +5,7 @@ Each entry needs a row in the changelog's table of breaks. README.md has an exam
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 
@@ -52,6 +53,24 @@ def _enable_replay_option(field: str, *, in_mcp: bool = True) -> tuple[Name, ...
         *(_change_default("commands", f"{command} replay default {flag}", False, None) for command in _COMMANDS),
         *([_change_default("mcp", f"replay_messages default {field}", False, True)] if in_mcp else []),
     )
+
+
+def _remove_look_command() -> Iterator[Name]:
+    defaults = {
+        "--allow-policy": False,
+        "--archive": False,
+        "--count": 10,
+        "--json": False,
+        "--offset": "",
+        "--reveal": "",
+        "--take": False,
+    }
+    for command in _COMMANDS:
+        look = f"{command} messages look"
+        yield Name("commands", look, "")
+        for flag, default in defaults.items():
+            yield Name("commands", f"{look} {flag}", "")
+            yield Name("commands", f"{look} default {flag}: {default!r}", "")
 
 
 BREAKS: tuple[Break, ...] = (
@@ -114,7 +133,7 @@ BREAKS: tuple[Break, ...] = (
             *(
                 _change_default("commands", f"{command} messages {verb} default --allow-policy", False, None)
                 for command in _COMMANDS
-                for verb in ("export", "look", "peek")
+                for verb in ("export", "peek")
             ),
         ),
     ),
@@ -148,4 +167,5 @@ BREAKS: tuple[Break, ...] = (
     Break("An export that would mask a value fails", unrecorded="No scenario exports a message with masks."),
     Break("Archiving requires the permission to replay", unrecorded="The scenarios archive as an administrator."),
     Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
+    Break("Commands have one name and one output format", names=tuple(_remove_look_command())),
 )

@@ -47,11 +47,9 @@ def _render_command_usage(command: str, parser: argparse.ArgumentParser, summary
     if isinstance(subcommands, argparse._SubParsersAction):  # noqa: SLF001
         summaries = {choice.dest: choice.help or "" for choice in subcommands._choices_actions}  # noqa: SLF001
         for name, subparser in subcommands.choices.items():
-            # An alias has the parser of an earlier name.
-            if name == next(first for first, parser in subcommands.choices.items() if parser is subparser):
-                yield from _render_command_usage(
-                    " ".join([command, *positionals, name]), subparser, summaries.get(name, "")
-                )
+            yield from _render_command_usage(
+                " ".join([command, *positionals, name]), subparser, summaries.get(name, "")
+            )
 
 
 def _list_parser_arguments(parser: argparse.ArgumentParser) -> list[argparse.Action]:

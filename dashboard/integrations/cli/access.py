@@ -218,7 +218,5 @@ class _RemoteTransport:
             yield plan
 
     def _post_apply(self, plan: Json, **body: object) -> Json:
-        # An older Warren rejects the field, even if it is false.
-        if self.options.close_connections:
-            body["close_connections"] = True
+        body["close_connections"] = self.options.close_connections
         return self.client.post(f"{self.path}/plans/{plan['id']}/apply", body)

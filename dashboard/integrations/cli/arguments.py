@@ -90,7 +90,7 @@ def _add_restart_check_arguments(parser: ArgumentParser) -> None:
 
 def _add_messages_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
-    peek = verbs.add_parser("peek", aliases=["look"], help="print the first messages in a queue without removing them")
+    peek = verbs.add_parser("peek", help="print the first messages in a queue without removing them")
     peek.add_argument(
         "--count", type=build_int_type(), metavar="N", default=10, help="number of messages (default: 10)"
     )

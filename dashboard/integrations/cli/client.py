@@ -103,8 +103,7 @@ class Client:
             try:
                 status = self.get(path)
             except ApiError as error:
-                # Warren 1.0 returns 500 while its database is unavailable.
-                if error.status not in {None, 500, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
+                if error.status not in {None, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
                     raise
                 if not reported:
                     print_to_stderr(f"{error} Retrying.")

@@ -85,7 +85,7 @@ def _run_remote_command(name: str, arguments: Sequence[str], connection: argpars
 def _drop_django_options(arguments: Sequence[str]) -> list[str]:
     """Remove the options that Django lists in every command's help. They have no effect on a remote command."""
     parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
-    parser.add_argument("--no-color", "--force-color", "--traceback", "--skip-checks", action="store_true")
+    parser.add_argument("--no-color", "--force-color", "--traceback", action="store_true")
     parser.add_argument("-v", "--verbosity", type=int, choices=range(4))
     parser.add_argument("--settings", "--pythonpath")
     return parser.parse_known_args(arguments)[1]

@@ -74,7 +74,7 @@ class _RemoteTransport:
     client: Client
 
     def read_messages(self, options: Namespace) -> ReadResult:
-        if options.verb not in {"look", "peek"}:
+        if options.verb != "peek":
             raise CliError(f"“messages {options.verb}” works only on Warren's machine. Use the web UI or the REST API.")
         if options.take or options.archive:
             flag = "--take" if options.take else "--archive"
@@ -96,7 +96,7 @@ class _RemoteTransport:
         messages = response["messages"]
         archived = sum(message["inbox_id"] is not None for message in messages)
         empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."
-        notes = (response["plan"]["left_on_broker"], response.get("collected_note") or empty_note)
+        notes = (response["plan"]["left_on_broker"], response["collected_note"] or empty_note)
         return ReadResult(map(_convert_api_message, messages), archived, response["fewer"], notes)
 
 

@@ -57,11 +57,10 @@ def print_to_stderr(text: str) -> None:
     sys.stderr.write(f"{escape_multiline_text(text)}\n")
 
 
-def print_json(value: object, *, indent: int | None = 2, compact: bool = False, ascii_only: bool = False) -> None:
-    """Print JSON. Non-ASCII characters are escaped if `ascii_only` is true or standard output isn't UTF-8."""
+def print_json(value: object, *, indent: int | None = 2) -> None:
+    """Print JSON. Non-ASCII characters are escaped if standard output isn't UTF-8."""
     is_utf8 = (getattr(sys.stdout, "encoding", None) or "utf-8").lower().replace("-", "") == "utf8"
-    separators = (",", ":") if compact else None
-    text = json.dumps(value, indent=indent, separators=separators, ensure_ascii=ascii_only or not is_utf8)
+    text = json.dumps(value, indent=indent, ensure_ascii=not is_utf8)
     sys.stdout.write(f"{escape_json_for_terminal(text)}\n")
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from argparse import Namespace
-from http import HTTPStatus
 
 from dashboard.integrations.cli.client import ApiError, Client
 from dashboard.integrations.cli.output import print_json, print_table, print_to_stderr
@@ -31,7 +30,7 @@ def _print_broker_problems(client: Client, options: Namespace) -> None:
         )
     )
     problems = [problem for page in pages for problem in page["items"]]
-    if failed := pages[0].get("failed_checks"):
+    if failed := pages[0]["failed_checks"]:
         print_to_stderr(f"Problems may be missing, because checks are failing: {', '.join(failed)}.")
     if all(problem["vhost"] != options.vhost for problem in problems):
         client.warn_if_vhost_is_unknown(options.vhost, broker_id)
@@ -70,8 +69,7 @@ def _mention_system_problems(client: Client) -> None:
     try:
         count = len(client.get_all_pages("/system/problems"))
     except ApiError as error:
-        if error.status != HTTPStatus.NOT_FOUND:  # Warren 1.1 has no such route
-            print_to_stderr(f"Could not list Warren’s own problems. {error}")
+        print_to_stderr(f"Could not list Warren’s own problems. {error}")
         return
     if count:
         print_to_stderr(

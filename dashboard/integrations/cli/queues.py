@@ -45,8 +45,7 @@ def _format_row(queue: Json) -> tuple[str, ...]:
     counts = (format_metric(queue, name) for name in ("ready", "unacked", "consumers"))
     source = queue["figures"].get("lag_source")
     lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
-    # Older servers lack `has_problem` and `collected`.
-    mark = "problem" if queue.get("has_problem") else ""
-    if queue.get("collected") is not None:
+    mark = "problem" if queue["has_problem"] else ""
+    if queue["collected"] is not None:
         mark = f"{queue['collected']:,} collected {mark}".strip()
     return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag, mark

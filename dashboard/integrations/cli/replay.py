@@ -76,11 +76,11 @@ def run(client: Client, options: Namespace) -> int:
     return run_replay(_RemoteTransport(client), options)
 
 
-def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_run: bool = False) -> int:
+def run_replay(transport: ReplayTransport, options: Namespace) -> int:
     """Print the counts to standard output, and progress and errors to standard error."""
     fields = _build_request_fields(options)
     if options.dry_run:
-        return _print_dry_run(transport.dry_run(options, fields), compact=compact_dry_run)
+        return _print_dry_run(transport.dry_run(options, fields))
     replay_id, url, title, note, is_from_archive = transport.start_replay(options, fields)
     if note:
         print_to_stderr(note)
@@ -101,10 +101,10 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     return int(bool(lines) or is_partial or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
-def _print_dry_run(report: Json, *, compact: bool) -> int:
+def _print_dry_run(report: Json) -> int:
     if report["needs_policy"]:
         report["why"] = f"No messages were read, because that requires a temporary policy. {ALLOW_POLICY_HINT}"
-    print_json(report, indent=None, compact=compact)
+    print_json(report, indent=None)
     for line in _describe_dry_run(report):
         print_to_stderr(line)
     if note := report["collected_note"]:

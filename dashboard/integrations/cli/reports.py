@@ -23,8 +23,7 @@ def describe_changes_from_file(summary: Mapping[str, Any], *, prune: bool) -> It
         yield f"- {name}" if prune else f"  {name} (not in the file, kept)"
     if not (summary["added"] or summary["changed"] or (prune and summary["others"])):
         yield "No changes."
-    # Older servers send no warnings.
-    for warning in summary.get("warnings", ()):
+    for warning in summary["warnings"]:
         yield f"Warning: {warning}"
 
 

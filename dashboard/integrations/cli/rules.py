@@ -63,9 +63,9 @@ def run(client: Client, options: Namespace) -> int:
     return run_rules(_RemoteTransport(client), options)
 
 
-def run_rules(transport: RulesTransport, options: Namespace, *, ascii_json: bool = False) -> int:
+def run_rules(transport: RulesTransport, options: Namespace) -> int:
     if options.verb != "backtest":
-        return export_or_apply_file(transport, options, ascii_json=ascii_json)
+        return export_or_apply_file(transport, options)
     try:
         span_s = parse_duration_seconds(options.span)
     except ValueError as error:
@@ -75,7 +75,7 @@ def run_rules(transport: RulesTransport, options: Namespace, *, ascii_json: bool
         print_to_stderr(escape_for_terminal(note))
     for rule, alerts, total in backtests:
         for alert in alerts:
-            print_json({"rule": rule, **alert._asdict()}, indent=None, ascii_only=ascii_json)
+            print_json({"rule": rule, **alert._asdict()}, indent=None)
         limit = f" Only the first {len(alerts):,} are listed." if len(alerts) < total else ""
         print_to_stderr(f"{rule} would have fired {'once' if total == 1 else f'{total:,} times'}.{limit}")
     return 0
@@ -105,7 +105,7 @@ class _RemoteTransport:
             raise CliError(f"--span: {error}") from error
         file = self.client.post(f"{_FILE}/validate", data)
         backtests = (self._backtest_rule(rule, period) for rule in file["rules"])
-        return FileBacktest(file.get("conversions", ()), file.get("warnings", ()), backtests)
+        return FileBacktest(file["conversions"], file["warnings"], backtests)
 
     def _backtest_rule(self, rule: Json, period: dict[str, str]) -> Backtest:
         result = self.client.post("/alerts/rules/backtest", rule, **period)

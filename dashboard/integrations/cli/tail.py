@@ -27,7 +27,7 @@ def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespa
     if options.duration > MAX_DURATION_S:
         raise CliError("--duration can be at most 1h.")
     _print_coverage(plan)
-    if command := plan.get("enable_command"):
+    if command := plan["enable_command"]:
         print_to_stderr(f"To enable tracing, run on each node: {escape_for_terminal(command)}")
         print_to_stderr(f"To undo it: {escape_for_terminal(plan['disable_command'])}")
     for risk in plan["risks"]:

@@ -23,7 +23,7 @@ class FileTransport(Protocol):
     def apply_file(self, data: bytes, options: Namespace) -> FileChanges: ...
 
 
-def export_or_apply_file(transport: FileTransport, options: Namespace, *, ascii_json: bool = False) -> int:
+def export_or_apply_file(transport: FileTransport, options: Namespace) -> int:
     as_json = getattr(options, "json", False)  # only `rules` has --json
     if options.verb == "export":
         text = transport.export_file(options)
@@ -31,9 +31,9 @@ def export_or_apply_file(transport: FileTransport, options: Namespace, *, ascii_
         return 0
     summary, error = transport.apply_file(read_file(options.file), options)
     if as_json:
-        print_json(summary, ascii_only=ascii_json)
+        print_json(summary)
     else:
-        # Only rules have conversions, and older servers send none.
+        # Only rules have conversions.
         conversions = describe_conversions(summary.get("conversions", ()))
         for line in (*conversions, *describe_changes_from_file(summary, prune=options.prune)):
             print_line(line)

@@ -38,7 +38,7 @@ _FOR_PAGES = frozenset({"risks", "retry_questions"})
 
 class Command(LocalFlowCommand):
     def run_flow(self, options: Namespace) -> int:
-        return run_replay(self, options, compact_dry_run=True)
+        return run_replay(self, options)
 
     def dry_run(self, options: Namespace, fields: Json) -> Json:
         actor, (broker, request) = get_command_line_actor(), _build_request(options, fields)

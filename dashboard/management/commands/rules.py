@@ -27,7 +27,7 @@ from dashboard.management.yaml_files import convert_file_errors
 
 class Command(LocalFlowCommand):
     def run_flow(self, options: Namespace) -> int:
-        return run_rules(self, options, ascii_json=True)
+        return run_rules(self, options)
 
     def export_file(self, _options: Namespace) -> str:
         return dump_rules(Rule.objects.order_by("name"))

@@ -85,7 +85,7 @@ def test_cli_fetches_every_page_of_a_list(warren, monkeypatch, tmp_path):
 def test_cli_can_peek_and_replay(warren, watched_broker, vhost, shop, worker, capsys):
     shop.dead_letter([b"a", b"\xff"])
     status, lines, _ = warren("messages", "peek", "shop", vhost, "dead", "--json")
-    call_command("messages", "look", "shop", vhost, "dead")
+    call_command("messages", "peek", "shop", vhost, "dead")
     remote, local = ([json.loads(line) for line in text.splitlines()] for text in (lines, capsys.readouterr().out))
     assert (status, [line | {"redelivered": True} for line in remote]) == (0, local)
 
