@@ -5,7 +5,6 @@ The setting is a JSON list with one entry per broker. An entry can refer to file
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, fields
@@ -37,7 +36,7 @@ def register_brokers_from_config(text: str, around: Around = nullcontext) -> lis
     that wraps each change, which lets the caller write an audit log entry.
     """
     try:
-        entries = _parse_entries(text)
+        entries = parse_json(text or "[]")
     except FileError as error:
         return [_build_failed_registration(f"{SETTING}: {error}")]
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
@@ -57,14 +56,6 @@ def register_brokers_from_config(text: str, around: Around = nullcontext) -> lis
             label = f'"{name}"' if name else number
             results.append(_build_failed_registration(f"Broker {label} in {SETTING} was skipped. {error}", name))
     return results
-
-
-def _parse_entries(text: str) -> Any:
-    try:
-        # Unlike `parse_json`, this accepts a repeated key, as earlier releases did.
-        return json.loads(text or "[]")
-    except json.JSONDecodeError:
-        return parse_json(text)
 
 
 def _build_failed_registration(message: str, name: str = "") -> Registration:

@@ -168,4 +168,5 @@ BREAKS: tuple[Break, ...] = (
     Break("Archiving requires the permission to replay", unrecorded="The scenarios archive as an administrator."),
     Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
     Break("Commands have one name and one output format", names=tuple(_remove_look_command())),
+    Break("Repeated keys and huge thresholds are refused", unrecorded="No scenario has such input."),
 )

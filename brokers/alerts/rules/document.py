@@ -104,9 +104,6 @@ def can_sum(kind: Kind, name: str) -> bool:
 
 def _parse_threshold(value: object, info: ValidationInfo) -> object:
     """Parse a threshold in the unit of the rule's metric."""
-    # Earlier releases stored numbers of any size. Those get a warning, so that their rules still load.
-    if isinstance(value, float):
-        return value
     kind, measure = info.data.get("kind"), info.data.get("measure", "")
     # Without a metric there is no unit, and the metric's own error is reported.
     if value is None or kind is None or "usual" not in info.data or not is_alertable_metric(kind, measure):

@@ -9,7 +9,6 @@ from brokers.alerts.models import RESERVED_LABELS, OnMissing
 from brokers.alerts.rules.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
 from brokers.core.text.formats import format_size
 from brokers.core.text.names import describe_hidden_character
-from brokers.core.units.numbers import LARGEST
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from brokers.registry.pattern_check import PatternCheck
@@ -91,7 +90,7 @@ def find_threshold_warning(rule: RuleDocument) -> str:
     if level is None or rule.usual or is_only_for_missing_data:
         return ""
     unit, outcome = get_metric_unit(rule.kind, rule.measure), "always fires" if is_above else "can never fire"
-    if abs(level) > (_HIGHEST_RATE if unit.endswith("/s") else LARGEST):
+    if unit.endswith("/s") and abs(level) > _HIGHEST_RATE:
         return f"{rule.measure} never reaches {level:g}. Write a realistic threshold."
     # A forecast can reach zero, or pass 100%.
     if not rule.predict:

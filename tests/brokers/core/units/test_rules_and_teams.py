@@ -45,8 +45,9 @@ def _store_rule(name: str, **fields: object) -> Rule:
         ("measure: ready, above: 10,000", "quotes around a number with commas"),
         ("measure: ready, above: 010", "Write 10 or 8"),
         ("measure: ready, above: 5m", "write 5M"),
-        ("measure: ready, above: .nan", "finite number"),
+        ("measure: ready, above: .nan", "Enter a number"),
         ("measure: ready, above: 1e400", "too large"),
+        ("measure: ready, above: 1.0e+30", "too large"),
         ("measure: ready, above: 1, for: 1:30", "1h 30m or 1m 30s"),
         ("measure: ready, above: 1, for: 5s 30s 5m", "several durations"),
         ("measure: redy, above: 10k", "Did you mean ready"),
@@ -64,7 +65,7 @@ def test_file_with_ambiguous_value_is_refused(fields: str, reason: str) -> None:
         "5M": 300_000, "1:30:00": 5_400_000, "30m1h": 5_400_000, "1.500 hours": 5_400_000,
     }.items(),
 )  # fmt: skip
-def test_durations_mean_what_they_did_in_ba4dd7e3(text: str, milliseconds: int) -> None:
+def test_durations_in_a_rule_file(text: str, milliseconds: int) -> None:
     assert read_rules(f"name: x\nmeasure: ready\nabove: 1\nfor: {text}".encode())[0].for_ == milliseconds
 
 
@@ -100,7 +101,7 @@ def test_commands_and_api_warn_about_three_decimals(root: User, tmp_path: Path, 
     assert f"Warning: {warning}" in capsys.readouterr().err
 
 
-def test_released_percentage_is_stored_bit_for_bit_as_before() -> None:
+def test_percentage_is_divided_as_a_float() -> None:
     assert read_rules(b"{name: x, measure: failure_ratio, above: 99.9%}")[0].above == 0.9990000000000001
 
 
@@ -173,7 +174,7 @@ def test_unchanged_form_and_export_keep_every_value(root: User) -> None:
         _store_rule("c", measure="failure_ratio", above=1 / 3, escalate_after_ms=61_001),
         _store_rule("d", measure="growth", below=-1.125),
         _store_rule("e", kind="node", measure="memory_alarm", above=0.5),
-        _store_rule("f", measure="ready", above=1e30),
+        _store_rule("f", measure="ready", above=1e18),
         _store_rule("10.000", measure="publish_rate", usual=True, above=1.125, object="010"),
     ]
     for text in (dump_rules(rules), convert_rules_to_json(dump_rules(rules))):
