@@ -223,7 +223,6 @@ TEMPLATES = [
                 "message_pane": "dashboard.messages.tags.message_pane",
                 "scan_buttons": "dashboard.messages.tags.scan_buttons",
                 "names": "dashboard.core.tags.names",
-                "notifications": "dashboard.alerts.tags",
                 "limits": "dashboard.cluster.limit_tags",
                 "permission_levels": "dashboard.cluster.tags",
                 "problems": "dashboard.problems.tags",

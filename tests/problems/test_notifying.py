@@ -17,7 +17,6 @@ from brokers.polling.models import BrokerEvent
 from brokers.problems.links import get_problem_url
 from brokers.teams.models import Team
 from brokers.timeline.annotations.models import Annotation
-from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster, create_teams
@@ -269,16 +268,12 @@ def test_adding_a_rule_does_not_stop_a_channels_problems(cluster):
     assert cluster.run_for_titles(180, 60) == {name: [NO_CONSUMERS] for name in channels}
 
 
-def test_existing_installation_opts_in_with_one_click(cluster, admin):
-    make_webhook("old", problems=False, fallback=True)
+def test_problems_are_sent_once_a_channel_receives_them(cluster, admin):
+    channel = make_webhook("old", problems=False, fallback=True)
     assert not make_webhook("added").problems
-    make_rule("Staging", measure="ready", above=99, vhost="staging", notify=[make_webhook("staging").name])
     assert cluster.run(180, 60) == {}
     assert "problem notifications are disabled" in Page.open(admin, get_url(cluster)).text
-    assert "Enable problem notifications" in Page.open(admin, "/settings/notifications").text
-    assert signed_in(make_user("leo", Role.OPERATOR)).post("/settings/notifications/problems").status_code == 403
-    assert "Enable problem" not in admin.post("/settings/notifications/problems", follow=True).text
-    assert AuditEntry.objects.filter(action="channel.change", outcome="done").count() == 2
+    Page.open(admin, f"/settings/notifications/{channel.pk}").press("Save", problems="on")
     assert cluster.run_for_titles(180, 60) == {"old": [NO_CONSUMERS]}
     assert "Notified “old” at" in Page.open(admin, get_url(cluster)).text
 

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from django.db import transaction
-from django.db.models import Q
 from msgspec.structs import asdict
 
 from brokers.alerts.models import Channel, Rule
@@ -66,23 +65,6 @@ def _record_change(done: AuditedAction, before: Mapping[str, object], after: Map
         {name: before[name] if name in _AUDITED_COLUMNS else HIDDEN for name in changed},
         {name: after[name] if name in _AUDITED_COLUMNS else "changed" for name in changed},
     )
-
-
-def enable_problem_notifications(actor: Actor) -> None:
-    """Let channels receive the problems that Warren detects without a rule.
-
-    A channel that only serves rules with a limited scope is left out, unless nobody else would be notified.
-    """
-    unlimited, limited = Q(broker="", vhost="", stored_selection={}), set[str]()
-    limited.update(*Rule.objects.exclude(unlimited).values_list("notify", flat=True))
-    limited.difference_update(*Rule.objects.filter(unlimited).values_list("notify", flat=True))
-    limited.difference_update(*([*team.notify, *team.escalate_to] for team in Team.objects.all()))
-    general = Channel.objects.exclude(fallback=False, name__in=limited)
-    escalations = set[str]().union(*Rule.objects.values_list("escalate_to", flat=True))
-    has_general = general.filter(enabled=True).exclude(fallback=False, name__in=escalations).exists()
-    channels = general if has_general else Channel.objects.all()
-    for channel in channels.filter(problems=False):
-        save_channel(actor, channel.name, channel.kind, None, {"problems": True}, channel)
 
 
 def delete_channel(actor: Actor, channel: Channel) -> None:

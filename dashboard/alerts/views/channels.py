@@ -83,15 +83,6 @@ def delete_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
     return redirect("pages:alert_channels")
 
 
-@require_POST
-@require_global_admin
-def enable_problem_notifications(request: HttpRequest) -> HttpResponse:
-    """Opt in to notifications about detected problems."""
-    acting.enable_problem_notifications(get_request_actor(request))
-    messages.success(request, "Problem notifications are enabled.")
-    return redirect("pages:alert_channels")
-
-
 def _get_channel_or_404(channel_id: int) -> Channel:
     channel = Channel.objects.filter(pk=channel_id).first()
     if channel is None or channel.kind not in KINDS:
@@ -111,7 +102,6 @@ def _handle_channel_form(request: HttpRequest, kind: ChannelKind, channel: Chann
 
 urlpatterns: list[URLPattern] = [
     path("settings/notifications", channels_page, name="alert_channels"),
-    path("settings/notifications/problems", enable_problem_notifications, name="alert_channels_enable_problems"),
     path("settings/notifications/new", new_channel, name="alert_channel_new"),
     path("settings/notifications/<id:channel_id>", edit_channel, name="alert_channel"),
     path("settings/notifications/<id:channel_id>/test", send_test_notification, name="alert_channel_test"),

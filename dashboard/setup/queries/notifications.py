@@ -21,7 +21,7 @@ def check_channels() -> list[Check]:
         return [Check("Nobody is notified about problems.", buttons=(add,))]
     general = ProblemRouter(channels).catch_all
     if not general:
-        text = "No channel receives the problems that Warren detects. Enable problem notifications."
+        text = "No channel receives the problems that Warren detects. Enable them in a channel’s settings."
         if any(channel.problems for channel in channels):
             text = "No channel receives the problems that no team owns. Choose a fallback channel."
         return [Check(text, buttons=(Button("Edit channels", reverse("pages:alert_channels")),))]
