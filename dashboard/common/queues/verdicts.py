@@ -15,7 +15,6 @@ from brokers.detection.registry import list_detectors
 from brokers.findings.codes import Code
 from brokers.findings.current import CurrentFindings, get_current_findings
 from brokers.findings.finding import Finding
-from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.broker_problems import is_detection_late
@@ -127,9 +126,7 @@ def _summarize(finding: Finding, snapshot: LatestSnapshot, row: int) -> _Summary
     state = _STATES.get(finding.code, State.PROBLEM)
     title = finding.title
     if state is State.PROBLEM and finding.is_loss and not finding.is_event:
-        # The API has always reported a failing queue as failing, even if it loses what fails.
-        is_failing = snapshot.table(Kind.QUEUE).get_metric_values("failure_state")[row] == FailureState.FAILING
-        state = State.FAILING if is_failing else State.LOSING
+        state = State.LOSING
         title = STATE_BADGES[State.LOSING].word
     elif state is not State.PROBLEM:
         title = STATE_BADGES[state].word

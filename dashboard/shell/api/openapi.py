@@ -46,9 +46,6 @@ def build_openapi_document(api: NinjaAPI) -> dict[str, Any]:
     if BASE_PATH:
         schema["servers"] = [{"url": BASE_PATH}]
     schema["components"]["schemas"]["Problem"] = Problem.model_json_schema()
-    # Generated clients name their types after the schemas of the release that they were written for.
-    for former, current in (("AlertSeverity", "Severity"), ("Page_ProblemItem_", "ProblemPage")):
-        schema["components"]["schemas"][former] = schema["components"]["schemas"][current] | {"title": former}
     for path, item in schema["paths"].items():
         for method, operation in item.items():
             for parameter in operation["parameters"]:

@@ -100,13 +100,14 @@ def test_a_queue_is_not_green_while_a_detector_fails():
 @pytest.mark.parametrize(
     ("metrics", "code", "state"),
     [
+        ({"failure_state": 3}, "rejects_lost", "failing"),
         ({"failure_state": 1}, "expired_loss", "expiring"),
         ({"failure_state": 2}, "delivery_limit_loss", "redelivery_loop"),
         ({"ready": 9, "consumers": 0, "consumer_state": 5}, "expired_loss", "stopped"),
         ({"ready": 9, "consumers": 0, "consumer_state": 5}, "losing_messages", "losing"),
     ],
 )
-def test_loss_keeps_the_unhealthy_api_states_of_earlier_releases(metrics, code, state):
+def test_loss_does_not_hide_an_unhealthy_api_state(metrics, code, state):
     shop = Shop(**metrics)
     shop.report(code=code, is_loss=True, severity=Severity.CRITICAL)
     url = f"/api/v1/brokers/{shop.broker.pk}/queues"

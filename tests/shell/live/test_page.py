@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
 
@@ -88,18 +87,6 @@ def test_page_shows_the_age_of_its_data_during_a_database_outage(server: FakeSer
     server.send("state", cells={"x": make_cell("7")})
     expect(page.locator("#live-state")).to_have_text("Live")
     expect(notice).to_have_count(0)
-
-
-def test_page_reconnects_if_the_server_uses_an_old_protocol(server: FakeServer, bare_page: Show) -> None:
-    page = bare_page(render_main('<b data-live="x">5</b>'))
-    server.wait_for("subscribe")
-    old = {"op": "state", "sub": "page", "seq": 1, "now_ms": 0, "at_ms": 0, "cells": {"x": {"text": "6"}}}
-    server.sockets[-1].send(json.dumps(old))
-    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
-    server.wait_for("subscribe")
-    server.send("state", cells={"x": make_cell("7")})
-    expect(page.locator("b")).to_have_text("7")
-    expect(page.locator("#live-state")).to_have_text("Live")
 
 
 def test_page_resubscribes_after_a_gap_in_sequence_numbers(server: FakeServer, bare_page: Show) -> None:

@@ -283,11 +283,6 @@ function handleFrame(frame) {
     handleRejection(frame);
     return;
   }
-  if (typeof Object.values(frame.cells ?? {})[0] === "object") {
-    // This server runs an older version that doesn't send markup. During an upgrade, a retry soon reaches a new one.
-    handleDisconnect(0);
-    return;
-  }
   if (frame.seq !== lastSeq + 1) {
     // A frame was lost, so the local state is unreliable. Reconnect to get the full state.
     disconnect();
@@ -312,7 +307,6 @@ function handleFrame(frame) {
 function handleRejection({ sub, sentence: detail }) {
   if (!sub) {
     console.warn(`Live updates: ${detail}`);
-    // During an upgrade, the server may not know taps yet.
     if (tap) send({ op: "tap_stop" });
     loseTap(`Warren refused the tap. ${detail}`);
     return;
