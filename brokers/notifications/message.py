@@ -12,7 +12,7 @@ DETAILS_UNAVAILABLE = "Warren could not add the details to this notification. Se
 class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     """A queue, node or other object that a notification is about. Times are Unix milliseconds."""
 
-    # The alert's ID. A problem that Warren detected without a rule has a negative one, because released receivers
+    # The alert's ID. A problem that Warren detected without a rule has a negative one, because receivers
     # use this number to match a resolution with its notification.
     alert: int
     kind: str

@@ -98,7 +98,7 @@ def test_token_is_limited_by_its_scope_and_owner() -> None:
     assert not rights(vera, Role.ADMINISTRATOR, mill).has_any_grant
 
 
-def test_legacy_token_has_all_of_its_owners_permissions() -> None:
+def test_token_without_stored_limits_has_all_of_its_owners_permissions() -> None:
     text, row = tokens.create_token(make_user("root", Role.ADMINISTRATOR), "ci")
     old = "user_id, name, prefix, digest, created_at, last_used_at, expires_at"
     with connection.cursor() as cursor:

@@ -158,17 +158,17 @@ def test_alerts_are_routed_by_team_and_rule_labels(alertmanager: str, receiver: 
     wait_until(lambda: list_routed(receiver, "resolved") == routed, 30, "each route gets its resolution")
 
 
-@pytest.mark.parametrize("is_from_previous_release", [False, True])
-def test_firing_alert_keeps_its_labels(alertmanager: str, is_from_previous_release: bool) -> None:
+@pytest.mark.parametrize("has_labels", [False, True])
+def test_firing_alert_keeps_its_labels(alertmanager: str, has_labels: bool) -> None:
     channel = services.create_channel("prometheus", "alertmanager", {"url": alertmanager}, fallback=True)
     rule = make_rule(severity="critical", escalate_to=["prometheus"], escalate_after_ms=3_600_000)
-    if not is_from_previous_release:  # which sent no labels, and leaves the column at its default
+    if has_labels:
         Team.objects.create(name="Checkout", queues=[{"name": "orders.*"}])
         Rule.objects.update(labels={"tier": "gold"})
     shop, fired_ms = make_broker("shop"), time.time_ns() // 1_000_000 - 60_000
     make_alerts(rule, shop, "orders.old", fired_ms=fired_ms)
     before = deliver(channel, alertmanager)
-    assert before["orders.old"].get("team") == (None if is_from_previous_release else "Checkout")
+    assert before["orders.old"].get("team") == ("Checkout" if has_labels else None)
 
     Team.objects.all().delete()
     Team.objects.create(name="Billing", queues=[{"name": "orders.*"}])

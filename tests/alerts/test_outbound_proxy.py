@@ -123,7 +123,7 @@ def test_every_sender_uses_the_proxy_and_its_exceptions(proxy, receiver, send, m
 
 @pytest.mark.slow
 @both_schemes
-def test_standard_variables_apply_as_before_without_the_setting(proxy, send, monkeypatch, scheme):
+def test_standard_variables_apply_without_the_setting(proxy, send, monkeypatch, scheme):
     configure_proxy()
     monkeypatch.setenv("no_proxy", "example.org")
     monkeypatch.setenv(f"{scheme}_proxy", build_url(proxy))

@@ -59,7 +59,7 @@ def test_entries_show_changed_fields_without_secrets() -> None:
     assert "hush" not in page + json.dumps(record)
 
 
-def test_changes_are_shown_for_entries_in_the_old_format() -> None:
+def test_changes_are_shown_for_entries_with_before_and_after_in_the_intent() -> None:
     entry(
         "rule.change",
         subject="Lag",

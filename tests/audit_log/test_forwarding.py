@@ -187,7 +187,7 @@ def test_invalid_tls_file_is_named(webhook: Receiver, settings: Any, tmp_path: P
             assert setting in ForwardingState.objects.get().error
 
 
-def test_released_syslog_urls_keep_their_framing() -> None:
+def test_syslog_framing_depends_on_the_scheme() -> None:
     [plain], [tls] = (build_frames(parse_destination(f"{s}://logs"), "TIME", b"{}") for s in ("syslog", "syslog+tls"))
     assert re.fullmatch(rb"<110>1 TIME \S+ warren - audit - \{\}\n", plain)
     assert tls == b"%d %b" % (len(plain), plain)

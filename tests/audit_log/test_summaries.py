@@ -79,7 +79,7 @@ def test_every_action_has_its_target_on_the_page_and_in_the_exports() -> None:
     summaries = [f"{label}: noor (operator on shop)" for label in labels._LABELS.values()][::-1]
     exported = read_csv(client.get(client.get("/settings/audit").context["csv_url"]))
     assert [row["summary"] for row in exported][: len(summaries)] == summaries
-    assert list(exported[0])[-2:] == ["details", "summary"]  # Released columns keep their positions.
+    assert list(exported[0])[-2:] == ["details", "summary"]  # Scripts may read columns by position.
     assert make_api_client(admin).get("/audit?action=user.grant")["items"][0]["summary"] in summaries
     assert client.get("/settings/audit").text.count(">noor (operator on shop)<") == 50
 

@@ -211,7 +211,7 @@ def test_silencing_a_queue_does_not_silence_an_exchange(mara: Client) -> None:
         for kind in ("queue", "exchange")
     ]
     assert [is_alert_matched_by_silence(silence, alert) for alert in alerts] == [True, False]
-    # Silences by pattern, and those from earlier versions, have no kind.
+    # Silences by pattern have no kind.
     silence.kind = ""
     assert [is_alert_matched_by_silence(silence, alert) for alert in alerts] == [True, True]
 

@@ -148,5 +148,5 @@ def test_a_late_check_is_shown() -> None:
     assert "The consumer timeout check is late on “shop”. Its results are from" in Page.open(client, "/problems").text
 
 
-def test_exchange_rules_keep_the_code_that_released_silences_store() -> None:
+def test_exchange_rules_keep_the_code_that_silences_store() -> None:
     assert get_problem_code_for_alert_rule("exchange", "drop_rate", "above") == "exchange.drop_rate.above"

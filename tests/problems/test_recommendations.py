@@ -35,7 +35,7 @@ def test_advice_is_listed_and_counted_only_on_its_tab() -> None:
     assert [link.count for link in nav.links if link.current] == ["1"]
 
 
-def test_released_live_subscription_gets_both_tabs() -> None:
+def test_live_subscription_without_a_tab_gets_both_tabs() -> None:
     store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
     views = [TOPICS["problems"].view(EVERYTHING, params, UTC, now_ms()) for params in ({}, {"recommendations": False})]
     assert [view.cells["page.open"].text for view in views] == ["2", "1"]

@@ -57,7 +57,7 @@ def test_tap_is_visible_only_by_name(broker, vhost, amqp):
     assert calls.api.fetch_queue(vhost, TAP).exclusive
 
 
-def test_exchange_that_1_3_left_is_listed_and_can_be_removed(broker, vhost, amqp):
+def test_leftover_tap_exchange_is_listed_and_can_be_removed(broker, vhost, amqp):
     channel = declare_orders(amqp.channel())
     channel.exchange_declare(TAP, "fanout", auto_delete=True, internal=True)
     channel.exchange_bind(TAP, "orders", "order.*")

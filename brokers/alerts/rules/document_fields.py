@@ -72,7 +72,7 @@ _Patterns = Annotated[
     BeforeValidator(wrap_in_list),
     Field(max_length=1000),
 ]
-# The fields of a `NameSelection`, beside the single pattern that earlier releases had.
+# The fields of a `NameSelection`, beside the field for a single pattern.
 Include = Annotated[_Patterns, Field(description="Several names or patterns. Any of them may match.")]
 Exclude = Annotated[_Patterns, Field(description="The names or patterns to leave out.")]
 WorkQueuesOnly = Annotated[bool, Field(description="Skip dead-letter, retry and temporary queues.")]

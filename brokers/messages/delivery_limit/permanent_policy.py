@@ -40,7 +40,7 @@ class LimitPolicyState(StrEnum):
     UNAVAILABLE = "unavailable"  # the queue has a limit, which an operator policy can't or mustn't remove
     OFFERED = "offered"
     APPLIED = "applied"
-    OUTDATED = "outdated"  # a copy from 1.3 or earlier differs from the policy that it copied
+    OUTDATED = "outdated"  # a policy copy differs from the policy that it copied
     OVERRIDDEN = "overridden"  # it exists, but no longer removes the limit
 
 
@@ -50,7 +50,7 @@ class LimitPolicyPlan:
 
     - `policy` is the policy to save, or None if there is nothing to do. It is an operator policy, unless it updates an
       outdated `copy`.
-    - `copy` is the regular policy with which Warren 1.3 or earlier removed the limit, and `source` is what it copied.
+    - `copy` is a regular policy that removes the limit, and `source` is what it copied.
     - `own_policy` is a regular policy that an operator can manage instead.
     - `can_apply` is false if Warren may not save the policy. Show `command` instead.
     """

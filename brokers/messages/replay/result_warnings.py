@@ -53,5 +53,5 @@ def list_warnings(counts: Mapping[str, int]) -> list[str]:
 
 
 def build_script_counts(counts: Mapping[str, int]) -> dict[str, int]:
-    """Add the damaged messages to `held`, which is what released scripts check."""
+    """Add the damaged messages to `held`, which is what scripts check."""
     return {**counts, "held": counts.get("held", 0) + counts.get("damaged", 0)}

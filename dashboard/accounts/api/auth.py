@@ -14,7 +14,7 @@ from dashboard.core.api.errors import ProblemError
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 
 
-# The class name is the released name of the OpenAPI security scheme.
+# The class name is the name of the OpenAPI security scheme.
 class Person:
     """Authenticates an API request by bearer token or browser session, and sets `request.user`.
 

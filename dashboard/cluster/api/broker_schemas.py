@@ -92,8 +92,8 @@ def _get_has_secret_field_name(secret: str) -> str:
     return f"has_{secret.removesuffix('_pem')}"
 
 
-# API clients identify steps by the names that earlier releases used.
-_RELEASED_STEP_NAMES = {
+# API clients identify steps by these names, which differ from the labels on pages.
+_API_STEP_NAMES = {
     "DNS": "Name",
     "Permissions": "Rights",
     "Management user": "Acting user",
@@ -244,7 +244,7 @@ def serialize_connection_test(checks: Sequence[StepReport]) -> Tested:
         ok=all(step.state != "critical" for step in checks),
         steps=[
             Step(
-                name=_RELEASED_STEP_NAMES.get(step.name, step.name),
+                name=_API_STEP_NAMES.get(step.name, step.name),
                 verdict=step.state,
                 sentence=step.detail,
                 remedy=step.remedy,

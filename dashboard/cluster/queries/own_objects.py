@@ -146,7 +146,7 @@ class _Describer:
             yield OwnObject(vhost, kind, name, f"Keeps the routing keys of messages that are replayed to {queue}.")
         elif kind == "exchange" and is_tap_object(name):
             problem = "Remove it: it has copies of applications’ bindings, which can cause nacks or lose messages."
-            yield OwnObject(vhost, kind, name, "Belongs to a live tap of Warren 1.3 or earlier.", problem)
+            yield OwnObject(vhost, kind, name, "Was left behind by a live tap.", problem)
         elif kind == "queue" and is_own_queue(name):
             purpose = next(text for prefix, text in _PURPOSES.items() if name.startswith(prefix))
             yield self._add_read(OwnObject(vhost, kind, name, purpose))

@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from brokers.core.units.quantities import parse_whole_quantity
 
 FILE_SUFFIX = "_FILE"
-# The last word of a setting's name is its unit. WARREN_LEAST_ROOM_MB has always been in MiB.
+# The last word of a setting's name is its unit. WARREN_LEAST_ROOM_MB is in MiB.
 _UNITS = {"SECONDS": "seconds", "MINUTES": "minutes", "HOURS": "hours", "DAYS": "days", "MB": "MiB"}
 _MAX_FILE_BYTES = 2**20
 # Kubernetes adds these variables for each Service whose name starts with "warren".

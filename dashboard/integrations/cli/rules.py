@@ -28,7 +28,7 @@ _FILE: Final = "/alerts/rule-file"
 
 
 class BacktestAlert(NamedTuple):
-    """An alert that a rule would have fired. The field names are released JSON keys."""
+    """An alert that a rule would have fired. The field names are the command's JSON keys."""
 
     broker: str | None
     vhost: str

@@ -124,7 +124,7 @@ class Command(Up):
     def seed_demo_data_on_first_start(self, *, is_new_database: bool) -> bool:
         """Add sample teams, alert rules and history once, and return whether the database has them."""
         broker, marker = Broker.objects.filter(name=BROKER_NAME).first(), Path(settings.WARREN_DATA_DIR) / _SEEDED
-        # A Compose volume from an earlier release may monitor real brokers, which the sample rules would affect.
+        # A reused Compose volume may monitor real brokers, which the sample rules would affect.
         if broker is not None and (is_new_database or (not marker.exists() and Broker.objects.count() == 1)):
             self.report_progress("Generating sample teams, rules and history.")
             seed_demo(broker)

@@ -1,4 +1,4 @@
-"""Looks after the policy copies that Warren 1.3 and earlier left on a broker, until they are replaced or unused.
+"""Looks after Warren's policy copies on a broker, until they are replaced or unused.
 
 Such a copy removes a queue's delivery limit, and hides the operator's policy. Just deleting it can destroy messages.
 """

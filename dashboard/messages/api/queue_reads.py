@@ -46,13 +46,13 @@ class LimitPolicy(Schema):
     """The operator policy that removes one queue's delivery limit."""
 
     state: LimitPolicyState = Field(
-        description="`overridden`: the queue has a limit again. `outdated`: a policy copy from 1.3 needs an update."
+        description="`overridden`: the queue has a limit again. `outdated`: a policy copy needs an update."
     )
     detail: str
     policy: dict[str, Any] | None = Field(
         description="The operator policy that would be saved, or an outdated copy's update. Otherwise null."
     )
-    copied_from: str | None = Field(description="If the queue has a policy copy from 1.3, the policy that it copied.")
+    copied_from: str | None = Field(description="If the queue has a policy copy, the policy that it copied.")
     can_apply: bool = Field(description="Whether there is a policy to save, and Warren may save it.")
     command: str = Field(description="A `rabbitmqctl` command that saves the same policy.")
     alternative: str = Field(description="A `rabbitmqctl` command for a regular policy that you can manage instead.")
@@ -94,7 +94,7 @@ def get_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str
 def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str, body: Confirmable) -> dict[str, Any]:
     """Save the operator policy, unless the queue needs no change. Requires the administrator role on the broker.
 
-    It replaces a policy copy from 1.3. Warren removes it once the queue is gone, or is empty and not followed. If you
+    It replaces a policy copy. Warren removes it once the queue is gone, or is empty and not followed. If you
     delete it earlier, the next requeue can destroy the queue's messages. The response is 409 if an operator policy
     can't remove the limit, or if the unconfirmed update of an outdated copy would drop messages.
     """

@@ -29,7 +29,7 @@ _SPARKLINES = {
     "ack": ("ack_rate", 0, False),
     "consumers": ("consumers", 4, False),
     "lag": ("time_lag", 5, True),
-    # No tile shows these two, but they are part of the released live protocol.
+    # No tile shows these two, but they are part of the live protocol.
     "deliver": ("deliver_rate", 0, False),
     "redeliver": ("redeliver_rate", 0, False),
 }

@@ -68,7 +68,7 @@ def test_bindings_from_before_the_usage_period_are_kept(shop):
     assert "exports" in reading.snapshots[shop.worker, shop.vhost].suggestion.patterns["configure"]
 
 
-def test_suggestion_from_an_earlier_release_is_not_recommended():
+def test_suggestion_without_a_stored_recommendation_is_not_recommended():
     stored = {"permissions": {}, "suggestion": {"action": "narrow", "patterns": {"read": "^orders$"}}}
     assert not Entry(snapshot_json=stored).snapshot.suggestion.is_recommended
 

@@ -30,7 +30,7 @@ RECORDED = Path(__file__).with_name("closed_report")
 APPLICATIONS = "billing catalog checkout invoices ledger notifications pricing reminders search shipping"
 
 
-def test_a_review_closed_by_an_earlier_version_is_unchanged(db):
+def test_stored_report_of_a_closed_review_is_unchanged(db):
     stored = (RECORDED / "report.json").read_bytes()
     report = json.loads(stored)
     fields = {name: report[name] for name in ("name", "vhost", "since_ms", "started_ms", "closed_ms")}

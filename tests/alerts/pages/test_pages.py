@@ -96,7 +96,7 @@ def test_users_see_only_alerts_in_their_vhosts(shop):
     assert viewer.get(f"/alerts/rules/{lag.pk}").status_code == 404
 
 
-def test_released_alerts_topic_still_serves_firing_and_pending_alerts(shop, admin):
+def test_alerts_topic_serves_firing_and_pending_alerts(shop, admin):
     rule = make_rule("Waits long")
     fire(rule, shop, "payments", "capture")
     view = TOPICS["alerts"].view(load_rights(make_user("x", Role.VIEWER)), {"tab": ""}, parse_time_zone(""), now_ms())

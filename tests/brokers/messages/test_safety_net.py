@@ -75,8 +75,8 @@ def test_archiving_works_without_permission_to_declare_a_temporary_queue(
     assert not QueueHold.objects.exists()
 
 
-def test_temporary_queues_left_by_earlier_versions_are_removed(here: Broker, broker: TestBroker, vhost: str) -> None:
-    """Earlier versions created them as quorum queues in such a vhost, or failed to create them."""
+def test_abandoned_safety_queues_are_removed(here: Broker, broker: TestBroker, vhost: str) -> None:
+    """One of them is a quorum queue, and the other was never declared."""
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         declare_and_fill(connection, "warren.safety.a", [b"saved"], ((b"x-queue-type", string_field("quorum")),))
     for queue, name in (("dlq", "warren.safety.a"), ("other", "warren.safety.b")):

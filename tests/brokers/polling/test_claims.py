@@ -20,7 +20,7 @@ from dashboard.schedule import DISPATCH
 pytestmark = pytest.mark.gate
 
 NOW = 1_800_000_000_000
-# Enough rounds to catch a rare race. On PostgreSQL, about one round in fifty used to fail.
+# Enough rounds to catch a rare race. On PostgreSQL, about one round in fifty hits it.
 _ROUNDS = 40
 
 

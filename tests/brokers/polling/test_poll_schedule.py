@@ -119,7 +119,7 @@ def test_timed_out_request_is_retried_after_a_minute() -> None:
     assert Tier.CONSUMERS in find_due_metric_groups(chosen, read, NOW_MS + 60_000)
 
 
-def test_state_saved_by_an_earlier_release_is_decoded() -> None:
+def test_state_with_unknown_fields_is_decoded() -> None:
     stored = (
         b'{"tiers":{"depth":{"every_ms":27000,"asked_ms":1800000000000,"recent":[[0.3,250000]],"body":9,"late":0,'
         b'"failed":"","left_out":false,"tries":0},"details":{"every_ms":300000,"asked_ms":0,"left_out":true}},'

@@ -68,7 +68,7 @@ def test_settings_match_the_model_and_api_fields() -> None:
     assert set(COLUMNS) - {"name"} <= set(Settings.model_fields)
 
 
-def test_secrets_from_older_releases_can_be_decrypted() -> None:
+def test_secrets_with_missing_fields_can_be_decrypted() -> None:
     before = b'{"password":"old","token":"","client_key_pem":"","prometheus_password":""}'
     sealed = Fernet(settings.WARREN_SECRET_KEYS[0]).encrypt(before)
     assert decrypt_secrets(Broker(sealed=sealed)) == Secrets(password="old")

@@ -133,7 +133,7 @@ def removal_page(scene: Scene) -> Previewed:
 def removal_api(scene: Scene) -> Previewed:
     path = f"/brokers/{scene.broker.pk}?name=shop"
     shown = preview_of(scene, "DELETE", f"{path}&dry_run=true")["messages"]
-    # The released call has no count, and must not delete archived messages silently.
+    # This call has no count, and must not delete archived messages silently.
     assert scene.api.status(path, "DELETE") == 409
     return shown, partial(scene.api.call, "DELETE", f"{path}&expected_messages={shown}")
 

@@ -134,11 +134,11 @@ def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
     assert make_api_client(make_user("leo", Role.OPERATOR)).call("GET", preview).status_code == 403
     [found] = api.get(preview)["queues"]
     assert (found["queue"], found["ready"], found["collect"]["reason"]) == (QUEUE, 3, None)
-    released = {"broker_id": site.broker.pk, "vhost": site.vhost}
+    scope = {"broker_id": site.broker.pk, "vhost": site.vhost}
 
     def confirm(queue, **options):
         queues = [{"vhost": site.vhost, "queue": queue}]
-        return api.call("POST", RULES, {**released, "mode": "collect", "queues": queues, **options})
+        return api.call("POST", RULES, {**scope, "mode": "collect", "queues": queues, **options})
 
     assert [confirm(queue, allow_policy=True).status_code for queue in ("orders", "missing")] == [409, 409]
     if site.server.release >= (4, 3):
@@ -148,7 +148,7 @@ def test_the_api_previews_confirms_and_stops(site, admin, monkeypatch):
         patch.setattr("dashboard.messages.actions.auto_scans.SET_UP_WITHIN_S", -1)
         assert "set up 0 of 1 queue. Confirm again" in confirm(QUEUE, allow_policy=True).text
     rule = confirm(QUEUE, allow_policy=True).json()
-    assert api.call("POST", RULES, released).json() == rule
+    assert api.call("POST", RULES, scope).json() == rule
     collect_now(site.broker)
     [listed] = api.get("/automatic-scans/queues")["items"]
     assert (listed["mode"], listed["collected"]) == ("collect", 3)

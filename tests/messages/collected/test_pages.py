@@ -91,7 +91,7 @@ def test_pages_count_collected_messages(site: Site) -> None:
         assert "Warren keeps the 7 messages that it archived" in site.open("operation", operation).text
 
 
-def test_released_depths_count_only_rabbitmq(site: Site) -> None:
+def test_api_depths_count_only_rabbitmq(site: Site) -> None:
     site.collect()
     for path in ("dead-letters", "queues?name=dead"):
         [item] = site.client.get(f"/api/v1/brokers/{site.broker.pk}/{path}").json()["items"]

@@ -1,4 +1,4 @@
-"""Warren removes its unused policies, and keeps a policy copy from 1.3 current until it is replaced."""
+"""Warren removes its unused policies, and keeps a policy copy current until it is replaced."""
 
 import time
 from itertools import islice
@@ -32,7 +32,7 @@ def sync(incident):
 
 
 def save_copy(incident):
-    """Leave what 1.3 left after an administrator had removed the limit."""
+    """Remove the limit with a regular policy that copies the queue's policy."""
     settings = incident.fetch_policies()["defaults"]["definition"]
     settings.pop("delivery-limit", None)
     limit = -1 if incident.server.release >= (4, 3) else 10**9

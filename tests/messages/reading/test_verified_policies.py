@@ -42,7 +42,7 @@ def test_automatic_scan_beside_an_ignored_policy_keeps_the_messages(incident, ig
     incident.assert_intact("dead")
 
 
-def test_ignored_copy_from_an_earlier_release_stops_scans(incident, ignored_policy):
+def test_ignored_policy_copy_stops_scans(incident, ignored_policy):
     body = {"pattern": "^dead$", "priority": 90, "definition": {"initial-cluster-size": 1, "delivery-limit": 10**9}}
     incident.server.api("PUT", f"policies/{incident.vhost}/no-delivery-limit-dead", body)
     incident.run_due_scans(clock.DAY_MS)

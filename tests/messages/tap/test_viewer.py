@@ -74,7 +74,7 @@ def test_message_text_stays_text(session):
 
 
 @pytest.mark.django_db(transaction=True)
-def test_safety_copy_of_a_1_3_tap_still_opens():
+def test_safety_copy_with_a_tap_note_opens():
     broker = make_broker("shop")
     note = "Kept by a live tap, and possibly a duplicate. To deliver it, replay it from the archive."
     store_safety_copies(broker, "/", "work", [(Delivery(0, False, b"orders", b"k", b"\0\0", b"kept"), note)], "ada")

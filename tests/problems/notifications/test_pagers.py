@@ -137,7 +137,7 @@ def test_loss_that_returns_pages_again(scene, pager):
     assert pager.watch(scene, 60) == ["paged"]
 
 
-def test_incidents_that_the_previous_release_opened_for_reminders_are_closed(scene, pager):
+def test_every_incident_of_a_recipient_is_closed(scene, pager):
     scene.report(FAILING)
     pager.watch(scene, 240)
     row = Recipient.objects.get()

@@ -143,7 +143,7 @@ def test_pages_read_findings_without_checking_queues_again():
 
 
 @pytest.mark.parametrize("is_alert", [False, True])
-def test_the_command_line_marks_a_problem_and_keeps_the_released_state(is_alert):
+def test_the_command_line_marks_a_problem_and_keeps_the_api_state(is_alert):
     shop = Shop()
     if is_alert:
         fire_alert(make_rule("Backlog", measure="ready"), shop.broker, "shop", "work")

@@ -388,7 +388,7 @@ async def test_keepalives_are_sent_on_request_while_the_watcher_works(monkeypatc
     monkeypatch.setattr(snapshot_watcher, "KEEPALIVE_INTERVAL_S", 0)
     monkeypatch.setitem(topics.TOPICS, "quiet", Topic(lambda *_: View({})))
     socket = await open_socket(await make_viewer())
-    await socket.subscribe("quiet", sub="released client")
+    await socket.subscribe("quiet", sub="without keepalive")
     await socket.send_json(op="subscribe", sub="page", topic="quiet", keepalive=True)
     received = [await socket.receive_frame() for _ in range(5)]
     assert [frame["seq"] for frame in received] == [1, 2, 3, 4, 5]

@@ -91,10 +91,10 @@ def test_repetitive_data_takes_little_space() -> None:
 
 
 def test_columns_stored_with_pcodec_are_still_readable() -> None:
-    stored_by_5bc6b26d = base64.b64decode(
+    stored = base64.b64decode(
         "V0IxLgAAACi1L/0gJSkBAJQExAIABZGZpXJlYWR5FaJpNMQCAQDEBAcAAAAJkQLEAgD/CoAotS/9IAEJAABAABAAGAAAABwAgAM="
     )
-    block = blocks.decode_block(stored_by_5bc6b26d, 0)
+    block = blocks.decode_block(stored, 0)
     np.testing.assert_array_equal(block.read_column("ready", [0, 1]), [[3, math.nan, 9, 4], [7, 7, 7, 7]])
 
 

@@ -76,7 +76,7 @@ def test_reads_match_the_reference_implementation(seed: int, first: int, last: i
     upkeep.maintain_history(written.broker.id, seconds=600)
     assert Span.objects.filter(broker=written.broker).exists()
     if late:
-        # Earlier versions stored polls of a clock that was set back: rows in the time of blocks, one of them twice.
+        # Polls of a clock that was set back: rows in the time of blocks, one of them twice.
         random = np.random.default_rng(seed)
         moments = sorted(written.polls)
         for at in (moments[int(random.integers(0, 60))], moments[int(random.integers(0, 60))] + 777):

@@ -100,7 +100,7 @@ def test_clock_jumping_forward_does_not_immediately_expire_history() -> None:
     assert (
         get_reference_time_for_expiry_ms(make_snapshot_log(end, *range(ahead, ahead + 2 * HOUR, 60_000)), spans) > ahead
     )
-    # Earlier versions went on polling after the clock was set back.
+    # A poll was stored after the clock was set back.
     assert get_reference_time_for_expiry_ms(make_snapshot_log(end, ahead, end + 10_000), spans) == end + 10_000
 
 
