@@ -169,4 +169,6 @@ BREAKS: tuple[Break, ...] = (
     Break("A ledger is masked when it is shown", unrecorded="No scenario adds a masking rule."),
     Break("Commands have one name and one output format", names=tuple(_remove_look_command())),
     Break("Repeated keys and huge thresholds are refused", unrecorded="No scenario has such input."),
+    Break("A failure group's key selects only that group", unrecorded="No scenario uses a key from before 1.3."),
+    Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )
