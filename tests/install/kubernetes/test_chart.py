@@ -162,6 +162,18 @@ def test_warren_accepts_the_charts_settings(tools: Tools, tmp_path: Path) -> Non
     assert stored.budget_kb_s == 2000
 
 
+def test_kubernetes_does_not_expand_dollar_signs_in_values(tools: Tools) -> None:
+    values = {
+        "settings": {"WARREN_OIDC_NAME": "a$$b $(HOME)"},
+        "brokers": [{"name": "$(HOME)", "url": "http://orders"}],
+        "extraEnv": [{"name": "EXPANDED", "value": "$(HOME)"}],
+    }
+    rendered = environment(render(tools, values)["Deployment/warren"])
+    assert rendered["WARREN_OIDC_NAME"] == "a$$$$b $$(HOME)"
+    assert json.loads(rendered["WARREN_BROKER_CONFIG"])[0]["name"] == "$$(HOME)"
+    assert rendered["EXPANDED"] == "$(HOME)"
+
+
 def test_data_volume_is_protected_from_pruning(tools: Tools) -> None:
     objects = render(tools, {"image": {"repository": "registry.example.org:5000/warren"}})
     annotations = objects["PersistentVolumeClaim/warren"]["metadata"]["annotations"]
@@ -174,6 +186,8 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
     cases: list[tuple[dict[str, Any], str]] = [
         ({"replicas": 2}, "replicas"),
         ({"commonLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from commonLabels"),
+        ({"podLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from podLabels"),
+        ({"url": "http://10.0.0.5:8080", "ingress": {"enabled": True}}, "Use a host name in url"),
         ({"url": "warren.example.org"}, "/url"),
         ({"url": "https://tools.example.org/.warren"}, "/url"),
         ({"image": {"repository": "registry.example.org:5000/warren:1.1.0"}}, "Remove the tag"),

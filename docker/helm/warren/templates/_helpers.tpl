@@ -64,6 +64,9 @@ WARNING: image.repository is not set. Pods start only on nodes that already have
 {{- if and .Values.ingress.enabled (not .Values.url) -}}
 {{- fail "Set url, such as https://warren.example.org. The Ingress uses its host and path." -}}
 {{- end -}}
+{{- if and .Values.ingress.enabled (regexMatch "^[0-9.]+$" (include "warren.host" .)) -}}
+{{- fail "Use a host name in url, or disable the Ingress. An Ingress can't route by IP address." -}}
+{{- end -}}
 {{- if and .Values.ingress.enabled .Values.ingress.tlsSecret (not (hasPrefix "https:" .Values.url)) -}}
 {{- fail "url must start with https:// when ingress.tlsSecret is set." -}}
 {{- end -}}
@@ -80,6 +83,11 @@ WARNING: image.repository is not set. Pods start only on nodes that already have
 {{- range $name, $_ := .Values.commonLabels -}}
 {{- if regexMatch "^(app.kubernetes.io/(name|instance|component|version|managed-by)|helm.sh/chart)$" $name -}}
 {{- fail (printf "The chart sets the label %s. Remove it from commonLabels." $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range $name, $_ := .Values.podLabels -}}
+{{- if regexMatch "^app.kubernetes.io/(name|instance)$" $name -}}
+{{- fail (printf "The chart selects pods by the label %s. Remove it from podLabels." $name) -}}
 {{- end -}}
 {{- end -}}
 {{- $names := list -}}

@@ -70,7 +70,8 @@ spec:
       env:
         {{- range $name, $value := $environment.env }}
         - name: {{ $name }}
-          value: {{ quote $value }}
+          {{- /* Kubernetes expands $(NAME), and turns $$ into $. */}}
+          value: {{ replace "$" "$$" $value | quote }}
         {{- end }}
         {{- range $name, $source := $environment.secretEnv }}
         - name: {{ quote $name }}
