@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
+from zoneinfo import ZoneInfoNotFoundError
 
 from django.db.models import Q, QuerySet
 
@@ -18,6 +20,8 @@ from brokers.core.versions import Version
 from brokers.findings.faults import ProblemIdentity
 from brokers.metrics.series.work_queues import WorkQueueLookup
 from brokers.registry.selection import EVERYTHING, NameSelection
+
+logger = logging.getLogger(__name__)
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS
@@ -132,10 +136,14 @@ def list_unended_silences(now: int) -> list[Silence]:
     """Return the active and scheduled silences. A weekly one has its current or next period, even if none is stored."""
     if (_LAST_END.read() or 0) <= now and _LAST_RENEWAL.read() is None:
         return []
-    silences = list(select_unended_silences(now))
-    for silence in silences:
+    silences = []
+    for silence in select_unended_silences(now):
         if silence.ends_ms <= now and (hours := get_weekly_hours(silence)):
-            silence.starts_ms, silence.ends_ms = hours.find_period(now)
+            try:
+                silence.starts_ms, silence.ends_ms = hours.find_period(now)
+            except ZoneInfoNotFoundError:
+                continue  # `finish_silences` ends it
+        silences.append(silence)
     return sorted(silences, key=lambda silence: (silence.ends_ms, silence.pk))
 
 
@@ -152,8 +160,13 @@ def finish_silences(ended: Iterable[Silence], now: int) -> None:
     for silence in ended:
         unchanged = Silence.objects.filter(pk=silence.pk, ends_ms=silence.ends_ms, renews_ms=silence.renews_ms)
         if silence.renews_ms is not None and (hours := get_weekly_hours(silence)):
-            starts_ms, ends_ms = hours.find_period(now)
-            unchanged.update(starts_ms=starts_ms, ends_ms=ends_ms, renews_ms=ends_ms, done=False)
+            try:
+                starts_ms, ends_ms = hours.find_period(now)
+            except ZoneInfoNotFoundError:
+                logger.warning("Ended weekly silence %s, because its time zone is unknown: %s", silence.pk, hours)
+                unchanged.update(renews_ms=None, done=True)
+            else:
+                unchanged.update(starts_ms=starts_ms, ends_ms=ends_ms, renews_ms=ends_ms, done=False)
         else:
             unchanged.update(done=True)
 

@@ -7,6 +7,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from brokers.alerts.weekly_hours import WEEKDAYS, WeeklyHours
+from tests.install.separate_processes import run_python
 
 # Days on which clocks change, including by half an hour and at midnight.
 CHANGES = {
@@ -37,6 +38,18 @@ def test_periods_in_berlin():
     }.items():
         hours = WeeklyHours(days=days.split(), start_time=start, end_time=end, time_zone="Europe/Berlin")
         assert hours.find_period(to_ms(now)) == tuple(map(to_ms, period)), case
+
+
+def test_names_that_browsers_report_work_on_a_host_without_zone_files():
+    code = """
+from brokers.alerts.weekly_hours import WeeklyHours
+from dashboard.core.time_zone import parse_time_zone
+for name in ("Asia/Calcutta", "Europe/Kiev"):
+    hours = WeeklyHours(days=["mon"], start_time="22:00", end_time="06:00", time_zone=name)
+    print(parse_time_zone(name), hours.find_period(1767571200000)[0])
+"""
+    expected = f"Asia/Calcutta {to_ms('01-05 16:30')}\nEurope/Kiev {to_ms('01-05 20:00')}\n"
+    assert run_python({"PYTHONTZPATH": ""}, "-c", code) == (0, expected)
 
 
 def is_on_clock(hours: WeeklyHours, local: dt.datetime) -> bool:

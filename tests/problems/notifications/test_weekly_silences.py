@@ -101,6 +101,19 @@ def test_old_clients_see_one_period_and_can_end_the_silence(site):
     assert site.api.get("/alerts/silences")["items"] == []
 
 
+def test_silence_in_an_unknown_time_zone_ends_and_breaks_nothing(site, caplog):
+    site.api.call("POST", "/alerts/silences", SILENCE)
+    Silence.objects.update(weekly=NIGHT | {"time_zone": "Mars/Olympus"})
+    site.go_to("03-27 22:00")
+    client = signed_in(make_user("mara", Role.OPERATOR))
+    assert [Page.open(client, path).status for path in ("/problems", "/silenced")] == [200, 200]
+    assert site.api.get("/alerts/silences")["items"] == []
+    site.faults["pay.a"] = "stopped"
+    assert site.receive(5) == ["Warning: No consumers"]
+    assert caplog.text.count("time zone is unknown: Sat 22:00–06:00 (Mars/Olympus)") == 1
+    assert "Silenced 1" not in Page.open(client, "/silenced").text
+
+
 def test_invalid_hours_are_rejected(site):
     always = {"days": ["mon", "tue", "wed", "thu", "fri", "sat", "sun"], "end_time": "22:00"}
     wrong = ({"days": []}, {"days": ["x"]}, {"start_time": "24:00"}, {"time_zone": "Berlin"}, always)
