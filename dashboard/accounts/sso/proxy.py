@@ -29,8 +29,8 @@ _CONFIRM_INTERVAL = timedelta(minutes=1)
 def read_profile_from_headers(request: HttpRequest) -> Profile | None:
     """Return the profile of the user named in the proxy's headers.
 
-    Return None if the headers name no user, or if the request didn't come from a trusted proxy. Raises SsoError if the
-    user header is invalid.
+    Return None if the headers name no user, or if the request didn't come from a trusted proxy. Raises SsoError if a
+    header is invalid.
     """
     config: ProxyConfig | None = settings.WARREN_SSO.proxy
     if config is None or not _is_trusted_proxy(config, request.META.get("REMOTE_ADDR", "")):
@@ -121,9 +121,9 @@ def _is_trusted_proxy(config: ProxyConfig, peer: str) -> bool:
 
 
 def _read_header(request: HttpRequest, name: str) -> str:
-    """Return a header as UTF-8, which is what proxies send. Django decodes headers as Latin-1."""
+    """Return a header's UTF-8 text. Django decodes headers as Latin-1. Raises SsoError."""
     value = request.headers.get(name, "").strip(" \t") if name else ""
     try:
         return value.encode("latin-1").decode()
     except UnicodeError:
-        return value
+        raise SsoError(f"The proxy's {name} header is not UTF-8. Configure the proxy to send UTF-8.") from None

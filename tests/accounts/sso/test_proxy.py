@@ -100,6 +100,12 @@ def test_group_changes_are_applied_on_each_request():
     assert get_token_status(token) == 401
 
 
+def test_header_that_is_not_utf8_is_refused():
+    page = Page.open(make_client_from(PROXY, "zo\xeb"), "/")
+    assert "X-Forwarded-User header is not UTF-8" in page.text
+    assert not Identity.objects.exists()
+
+
 def test_api_requests_do_not_refresh_group_membership():
     browser = make_client_from(PROXY, groups="staff")
     browser.get("/account/tokens")
