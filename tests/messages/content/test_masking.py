@@ -15,6 +15,7 @@ import zstandard
 
 from brokers.messages.content.decoding.body import BodyForm
 from brokers.messages.content.decoding.values import MAX_BYTES
+from brokers.messages.content.masking.presets import DEFAULT_RULES
 from brokers.messages.content.reading import MASK, Content
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
@@ -57,8 +58,6 @@ def test_secret_is_masked_in_every_format_and_in_headers() -> None:
         build_sample_message(text, ERROR),
         build_sample_message(text[:-2], ERROR, content_type="application/json"),
         build_sample_message(text.encode("utf-16"), ERROR, content_type="application/json; charset=utf-16"),
-        build_sample_message(text.ljust(100), ERROR, content_type="application/json; charset=utf-16"),
-        build_sample_message(text.encode("utf-16-le"), ERROR, content_type="application/json; charset=utf-16be"),
         build_sample_message({"customer.name": SECRET}, ERROR),
         build_sample_message({"customer[0][name]": SECRET}, ERROR),
         build_sample_message(f"id=7&customer[name]={SECRET}", ERROR),
@@ -88,6 +87,50 @@ def test_secret_is_masked_in_every_format_and_in_headers() -> None:
         assert content.masked_value_count, number
         assert not content.contains_text("Zebulon"), number
         assert content.group_key == build_content_reader().read(message).group_key, number
+
+
+@all_cases(
+    "actual, properties",
+    [
+        ("latin-1", {"content_type": "application/json"}),
+        ("latin-1", {"content_type": "text/plain"}),
+        ("latin-1", {}),
+        ("utf-16", {"content_type": "application/json"}),
+        ("utf-8", {"content_type": "application/json; charset=utf-16"}),
+        ("utf-8", {"content_encoding": "ascii"}),
+        ("utf-16-le", {"content_type": "application/json; charset=utf-16be"}),
+        ("utf-16-be", {"content_type": "application/json; charset=utf-16"}),
+    ],
+)
+def test_text_in_the_wrong_encoding_is_binary_and_hidden(actual: str, properties: dict[str, str]) -> None:
+    body = '{"password": "Zébulon77"}'.encode(actual)
+    for data in (body, gzip.compress(body)):
+        message = build_sample_message(data, {"x-error": "Rejected Zébulon77"}, **properties)
+        revealed = build_content_reader().read(message).body
+        assert (revealed.form, revealed.data) == (BodyForm.BINARY, body)
+        assert "The body is not" in revealed.remark
+        for rules in (DEFAULT_RULES, [("path", "password")]):
+            content = build_content_reader(*rules).read(message)
+            assert (content.body.form, content.export().body) == (BodyForm.HIDDEN, MASK.encode())
+            assert f"Rejected {MASK}".encode() in content.export().properties
+
+
+def test_utf8_that_is_labeled_utf16_is_hidden() -> None:
+    message = build_sample_message("pwd=hunter22", content_type="text/plain; charset=utf-16")
+    assert build_content_reader(*DEFAULT_RULES).read(message).export().body == MASK.encode()
+
+
+@all_cases("encoding, label", [("utf-16", "utf-16"), ("utf-16-le", "utf-16"), ("utf-16-be", "utf-16be")])
+def test_utf16_that_matches_its_label_is_masked_as_text(encoding: str, label: str) -> None:
+    for text in ('{"city":"Köln","pwd":"hunter2"}', "<a><b>Köln</b><pwd>hunter2</pwd></a>", "id=7&pwd=hunter2"):
+        message = build_sample_message(text.encode(encoding), content_type=f"text/plain; charset={label}")
+        assert build_content_reader(*DEFAULT_RULES).read(message).body.data.decode() == text.replace("hunter2", MASK)
+
+
+def test_embedded_json_in_the_wrong_encoding_is_masked() -> None:
+    embedded = base64.b64encode(gzip.compress('{"pwd": "Zébulon77"}'.encode("latin-1"))).decode()
+    masked = mask_json({"body": embedded, "error": "Rejected Zébulon77"}, *DEFAULT_RULES)
+    assert masked == {"body": base64.b64encode(MASK.encode()).decode(), "error": f"Rejected {MASK}"}
 
 
 def test_uninspectable_bodies_are_hidden() -> None:
@@ -169,9 +212,10 @@ def test_any_part_of_a_flattened_key_can_be_sensitive() -> None:
 
 
 @all_cases("text", ["Ошибка", "订单处理失败", "第一个订单失败"])
-def test_utf16_without_ascii_stays_readable(text: str) -> None:
+def test_utf16_that_could_be_any_bytes_is_hidden_until_revealed(text: str) -> None:
     message = build_sample_message(text.encode("utf-16-le"), content_type="text/plain; charset=utf-16le")
-    assert build_content_reader(NAME).read(message).body.data.decode() == text
+    assert build_content_reader(NAME).read(message).body.form is BodyForm.HIDDEN
+    assert build_content_reader().read(message).body.data.decode() == text
 
 
 def test_path_rule_matches_a_header_name_with_dots() -> None:

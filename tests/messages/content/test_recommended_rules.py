@@ -158,10 +158,10 @@ def test_binary_field_that_looks_like_text_is_masked() -> None:
     assert read(msgspec.msgpack.encode({b"a": b"text", b"\xff": 1})).body.value == {"a": MASK, MASK: 1}
 
 
-@all_cases("bad", [b"M\xfcller", b"a\x01b", b"\0" * 50, b"\\ud800"])
+@all_cases("bad", [b"a\x01b", b"\\ud800"])
 def test_one_bad_string_does_not_hide_a_text_body(bad: bytes) -> None:
     for template in (b'{"note": "%b", "pwd": "hunter2"}', b"<a><b>%b</b><pwd>hunter2</pwd></a>"):
-        assert read(template % bad).json.decode() == (template % bad).decode("latin-1").replace("hunter2", MASK)
+        assert read(template % bad).json.decode() == (template % bad).decode().replace("hunter2", MASK)
 
 
 @all_cases(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -40,7 +39,6 @@ _SEPARATORS: Final = re.compile(r"[\s,;:]+")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
 _JSON_STRINGS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 _DOCUMENT_START: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?:[\[{][\[\]{,\s]*+"|<[?A-Za-z][\w:.-]*+[\s>])')
-_LATIN_1: Final = {0xDC00 + byte: byte for byte in range(0x80, 0x100)}
 _TEXT_SAMPLE: Final = 4096
 _EXECUTABLE: Final = {
     "python-serialize": "Python pickle",
@@ -70,6 +68,7 @@ class Body:
     - `value`: the parsed value, if the body is structured.
     - `format`: the binary format that the body was decoded from, if any.
     - `remark`: a note for the user about any problem with decoding.
+    - `unverified`: the decompressed bytes of a body that claims to be text, but may not have its declared encoding.
     """
 
     form: BodyForm
@@ -79,6 +78,7 @@ class Body:
     compression: str = ""
     truncated: bool = False
     remark: str = ""
+    unverified: bytes = b""
 
     @property
     def is_structured(self) -> bool:
@@ -89,7 +89,8 @@ class Body:
 def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
     """Decode a message body.
 
-    If decoding fails, the body is returned as plain text or raw bytes, with the reason in its `remark` field.
+    If decoding fails, the body is returned as plain text or raw bytes, with the reason in its `remark` field. Text is
+    decoded with its declared charset, or as UTF-8 if it has none.
     """
     if not body:
         return Body(BodyForm.EMPTY)
@@ -98,8 +99,6 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
         return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], truncated=len(body) > MAX_BYTES, remark=remark)
     encodings, charset = _parse_encodings(hints.content_type, hints.content_encoding)
     data, compression, remark = decompress_body(body, encodings)
-    if charset.startswith("utf-16"):
-        charset = _detect_utf16_charset(data, charset)
     decoded = _decode_decompressed_body(data, charset, hints, decoders)
     if not compression and not remark:
         return decoded
@@ -108,31 +107,15 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
 
 @lru_cache(maxsize=64)
 def _parse_encodings(content_type: str, content_encoding: str) -> tuple[tuple[str, ...], str]:
-    """Return the content encodings and the charset."""
+    """Return the content encodings, and the declared charset or ""."""
     encodings = _SEPARATORS.split(content_encoding.lower())
     match = _CHARSET.search(content_type.lower())
-    charset = next((name for name in ([match[1]] if match else encodings) if name in _CHARSETS), "utf-8")
+    charset = next((name for name in ([match[1]] if match else encodings) if name in _CHARSETS), "")
     return tuple(encodings), charset
 
 
-def _detect_utf16_charset(data: bytes, label: str) -> str:
-    """Return the actual charset of a body that is labeled UTF-16.
-
-    The label can't be trusted: almost any bytes decode as UTF-16, to characters that no masking rule would match.
-    """
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "utf-16"
-    sample = data[:_TEXT_SAMPLE]
-    # In UTF-16, the high byte of each ASCII character is zero.
-    even, odd = sample[::2].count(0), sample[1::2].count(0)
-    if abs(even - odd) * 6 > len(sample):
-        return "utf-16be" if even > odd else "utf-16le"
-    as_utf8 = sample.decode(errors="replace")
-    unreadable = as_utf8.count("\ufffd") + len(_CONTROLS.findall(as_utf8))
-    return "utf-8" if unreadable * 10 < len(as_utf8) else label
-
-
-def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decoders: Decoders) -> Body:
+def _decode_decompressed_body(data: bytes, declared_charset: str, hints: BodyHints, decoders: Decoders) -> Body:
+    charset = declared_charset or "utf-8"
     plain = _read_json_or_text(data, charset, declares_json="json" in hints.media_type)
     # A queue can mix JSON with a binary format, and binary formats are almost never valid JSON objects.
     if plain.form is BodyForm.JSON:
@@ -141,6 +124,10 @@ def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decod
         framed = _read_json_or_text(payload, charset, declares_json=False)
         if framed.form is BodyForm.JSON:
             return replace(framed, form=BodyForm.DECODED, format="JSON (Confluent)")
+    if plain.form is BodyForm.BINARY and (
+        declared_charset or hints.has_text_content_type or is_json_or_xml(payload or data)
+    ):
+        plain = replace(plain, remark=f"The body is not {charset.upper()} text.", unverified=plain.data)
     decoder = decoders.select_decoder(hints)
     if decoder is not None:
         try:
@@ -153,26 +140,21 @@ def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decod
     if name := next((name for word, name in _EXECUTABLE.items() if word in hints.media_type), ""):
         remark = f"Warren does not decode {name}, because decoding can execute code."
         return Body(BodyForm.BINARY, data[:MAX_BYTES], truncated=plain.truncated, remark=remark)
+    return _guess_binary_format(data, hints) or plain
+
+
+def _guess_binary_format(data: bytes, hints: BodyHints) -> Body | None:
     # A Protobuf message that consists of strings can pass for text.
     if data and not hints.has_text_content_type and (data.startswith(b"\n") or not is_plain_text(data[:_TEXT_SAMPLE])):
         for guess in guess_decoders(data):
             with suppress(DecodeError):
                 return replace(_apply_decoder(guess, data), remark="The format was guessed from the body.")
-    return (_read_damaged_document(payload or data) if plain.form is BodyForm.BINARY else None) or plain
+    return None
 
 
 def is_json_or_xml(data: bytes) -> bool:
     """Return whether data starts and ends like a JSON or XML document. It may be invalid in between."""
     return _DOCUMENT_START.match(data) is not None and data.rstrip(b" \t\r\n\0").endswith((b"}", b"]", b">"))
-
-
-def _read_damaged_document(data: bytes) -> Body | None:
-    """Read JSON or XML in which a value has control characters or the wrong encoding."""
-    if len(data) > MAX_BYTES or not is_json_or_xml(data):
-        return None
-    text = data.decode(errors="surrogateescape").translate(_LATIN_1).encode()
-    remark = "" if text == data else "The body is not valid UTF-8. The invalid bytes are shown as Latin-1."
-    return Body(BodyForm.TEXT, text, remark=remark)
 
 
 def _apply_decoder(decoder: Decoder, data: bytes) -> Body:
@@ -206,6 +188,12 @@ def _read_json_or_text(data: bytes, charset: str, *, declares_json: bool) -> Bod
     sample = text[:_TEXT_SAMPLE]
     if len(_CONTROLS.findall(sample)) * 10 > len(sample):
         return Body(BodyForm.BINARY, data, truncated=truncated)
+    # Almost any bytes decode as UTF-16, to characters that no masking rule would match.
+    if charset.startswith("utf-16") and not text.isascii() and not is_json_or_xml(utf8):
+        if declares_json:
+            return Body(BodyForm.BINARY, data, truncated=truncated)
+        remark = f"Warren can't verify that the body is {charset.upper()} text."
+        return Body(BodyForm.TEXT, utf8, truncated=truncated, remark=remark, unverified=data)
     return Body(BodyForm.TEXT, utf8, truncated=truncated, remark=remark)
 
 

@@ -11,9 +11,12 @@ from brokers.messages.content.masking.rules import Rules
 
 _BASE64: Final = re.compile(rb"(?![0-9a-f]*+\Z)[A-Za-z0-9+/\r\n]{40,}+={0,2}\s*+")
 _JSON_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*+[\[{]")
+_LIKELY_CHARSETS: Final = ("utf-8", "latin-1", "utf-16-le", "utf-16-be")
 
 
 def must_hide_body(body: Body, rules: Rules) -> bool:
+    if body.unverified:
+        return True
     if not rules.hides_unreadable:
         return False
     if body.form is BodyForm.TEXT:
@@ -24,6 +27,11 @@ def must_hide_body(body: Body, rules: Rules) -> bool:
         is_binary = rules.needs_names and not is_plain_text(body.data) and not is_json_or_xml(body.data)
         return is_binary or bool(_BASE64.fullmatch(body.data))
     return body.form in {BodyForm.BINARY, BodyForm.AMQP_1_0}
+
+
+def list_possible_texts(body: Body) -> list[str]:
+    """Return what an unverified body may say. It stays hidden, but a header can repeat one of its secrets."""
+    return [body.unverified.decode(charset, errors="replace") for charset in _LIKELY_CHARSETS]
 
 
 def has_duplicate_keys(body: Body) -> bool:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from brokers.messages.content.decoding.body import Body, BodyForm
 from brokers.messages.content.decoding.compression import decompress
 from brokers.messages.content.decoding.values import MAX_BYTES, UnknownField, encode_json, is_plain_text, to_json_value
-from brokers.messages.content.masking.coverage import has_duplicate_keys, must_hide_body
+from brokers.messages.content.masking.coverage import has_duplicate_keys, list_possible_texts, must_hide_body
 from brokers.messages.content.masking.pairs import SplitObject
 from brokers.messages.content.masking.rules import MASK, Path, Rules
 from brokers.messages.content.masking.text import TooComplexError
@@ -106,6 +106,8 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
 
 
 def _get_body_value(body: Body, rules: Rules) -> Any:
+    if body.unverified:
+        return list_possible_texts(body) + _list_readable_texts(body.unverified)
     if body.is_structured or must_hide_body(body, rules):
         return body.value
     if body.form is BodyForm.TEXT:

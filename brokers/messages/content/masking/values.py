@@ -22,7 +22,7 @@ from brokers.messages.content.decoding.values import (
     encode_json,
 )
 from brokers.messages.content.masking.cards import CardContext
-from brokers.messages.content.masking.coverage import has_duplicate_keys, must_hide_body
+from brokers.messages.content.masking.coverage import has_duplicate_keys, list_possible_texts, must_hide_body
 from brokers.messages.content.masking.detectors import DETECTORS
 from brokers.messages.content.masking.embedded import (
     QUOTED_BASE64,
@@ -194,6 +194,9 @@ class ValueMasker:
         Return the result and the number of masks, or None if the rules can't be applied to all of the data.
         """
         body = self._embedded.read(data) if self._embedding_depth < _MAX_EMBEDDING_DEPTH else None
+        if body is not None and body.unverified:
+            self._texts |= dict.fromkeys(list_possible_texts(body))
+            return MASK, 1
         if body is None or not (body.is_structured or body.form is BodyForm.TEXT):
             return None
         before = self.count
