@@ -6,11 +6,11 @@ messages give the line, column and cause, but never quote a value, because files
 
 from __future__ import annotations
 
-import codecs
 import io
 import json
 import math
 import re
+import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
@@ -18,43 +18,15 @@ from typing import Any, Final
 # Far beyond any real document, and low enough for recursive code to process the result.
 MAX_DEPTH: Final = 200
 
-# Longest first: the UTF-32 BOM starts with the UTF-16 BOM.
-_BOMS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 _BOM: Final = "\ufeff"
-_COMPRESSED: Final = (
-    (re.compile(rb"\x1f\x8b"), "gzip"),
-    (re.compile(rb"PK[\x03\x05][\x04\x06]"), "zip"),
-    (re.compile(rb"\x28\xb5\x2f\xfd"), "zstd"),
-    (re.compile(rb"BZh[1-9]1AY&SY"), "bzip2"),
-    (re.compile(rb"\xfd7zXZ"), "xz"),
-    (re.compile(rb"7z\xbc\xaf"), "7z"),
-)
-_SIGNATURE_BYTES: Final = 10
-_MARK_INVALID: Final = "warren.mark_invalid"
+# With `errors="surrogateescape"`, an invalid byte becomes a lone surrogate, whose position can be reported.
 _NOT_TEXT: Final = re.compile("[\0\ud800-\udfff]")
 
 _TOKEN: Final = re.compile(r'(?P<string>"(?:[^"\\]++|\\.)*+")(?P<key>\s*+:)?|[{}\[\]]|[-+.\w]++')
 _SURROGATE_ESCAPE: Final = re.compile(r"\\u[dD][89a-fA-F]")
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _YAML: Final = re.compile(r"(?:\s*+#[^\r\n]*+)*+\s*+(?:---|%YAML|-\s|[\w.-]++:(?:\s|$))")
-_OTHER_FORMATS: Final = {"<": "this looks like HTML or XML", "`": "remove the Markdown code fence (```)"}
-# Explanations, keyed by the start of the error message from Python's parser.
-_CAUSES: Final = (
-    ("Expecting property name", "expected a key in double quotes"),
-    ("Expecting ':'", "missing colon after the key"),
-    ("Expecting ','", "missing comma or closing bracket"),
-    ("Expecting value", "expected a value (text needs double quotes)"),
-    ("Unterminated string", "missing closing quote"),
-    ("Invalid control character", "line break or control character inside a string"),
-    ("Invalid \\", "invalid escape (write a backslash as \\\\)"),
-    ("Extra data", "more text after the end of the JSON value"),
-)
+_INCOMPLETE: Final = "The file has an incomplete character, so it is cut off or mixes encodings. Save it as UTF-8."
 
 
 class FileError(ValueError):
@@ -63,7 +35,10 @@ class FileError(ValueError):
 
 def decode_text(data: bytes) -> str:
     """Decode a file and remove its BOM, leaving line endings unchanged. Raises FileError."""
-    text = data.decode(_detect_encoding(data[:_SIGNATURE_BYTES]), _MARK_INVALID).lstrip(_BOM)
+    try:
+        text = data.decode(json.detect_encoding(data), errors="surrogateescape").lstrip(_BOM)
+    except UnicodeDecodeError:
+        raise FileError(_INCOMPLETE) from None
     _reject_invalid_characters(text, (1, 1))
     return text
 
@@ -85,10 +60,7 @@ def parse_json(text: str, *, first_line: int = 1, first_column: int = 1) -> Any:
     try:
         value = _DECODER.decode(text)
     except json.JSONDecodeError as error:
-        if _YAML.match(text):
-            position, cause = len(text) - len(text.lstrip()), "this looks like YAML. Convert it to JSON"
-        else:
-            position, cause = _explain_syntax_error(text, error)
+        position, cause = _explain_syntax_error(text, error)
         raise _build_invalid_json_error(text, position, start, cause) from None
     except (ValueError, RecursionError):
         _validate_json_tokens(text, start)
@@ -116,51 +88,14 @@ def split_lines(stream: io.BufferedReader, max_length: int) -> Iterator[tuple[in
 @contextmanager
 def open_text(stream: io.BufferedReader) -> Iterator[io.TextIOWrapper]:
     """Decode a stream and convert its line endings to LF. Invalid bytes fail later, in `parse_json`."""
-    encoding = _detect_encoding(stream.peek(_SIGNATURE_BYTES)[:_SIGNATURE_BYTES])
-    text = io.TextIOWrapper(stream, encoding=encoding, errors=_MARK_INVALID)
+    text = io.TextIOWrapper(stream, json.detect_encoding(stream.peek()), errors="surrogateescape")
     try:
         yield text
+    except UnicodeDecodeError:
+        raise FileError(_INCOMPLETE) from None
     finally:
         if not stream.closed:
             text.detach()  # otherwise the wrapper closes the stream
-
-
-def _detect_encoding(start: bytes) -> str:
-    """Detect a file's encoding from its first bytes.
-
-    Without a byte order mark, assume that the first character is ASCII, and use the position of its zero bytes to
-    recognize UTF-16 and UTF-32.
-    """
-    for signature, name in _COMPRESSED:
-        if signature.match(start):
-            raise FileError(f"The file is compressed ({name}). Extract it and try again.")
-    for bom, name in _BOMS:
-        if start.startswith(bom):
-            return name
-    match [byte == 0 for byte in start[:4]]:
-        case [False, True, True, True]:
-            return "utf-32-le"
-        case [True, True, True, False]:
-            return "utf-32-be"
-        case [False, True, *_]:
-            return "utf-16-le"
-        case [True, False, *_]:
-            return "utf-16-be"
-    return "utf-8"
-
-
-def _replace_invalid_byte_with_marker(error: UnicodeError) -> tuple[str, int]:
-    """Replace an invalid byte with a marker, so that its position can be reported later.
-
-    The marker is a lone surrogate, which valid text never contains.
-    """
-    if not isinstance(error, UnicodeDecodeError):
-        raise error
-    marker = 0xDC00 + error.object[error.start] if error.encoding == "utf-8" else 0xD800
-    return chr(marker), error.end
-
-
-codecs.register_error(_MARK_INVALID, _replace_invalid_byte_with_marker)
 
 
 def _reject_invalid_characters(text: str, start: tuple[int, int]) -> None:
@@ -174,7 +109,7 @@ def _reject_invalid_characters(text: str, start: tuple[int, int]) -> None:
     else:
         cause = "an incomplete character"
     place = format_line_and_column(text, found.start(), *start)
-    raise FileError(f"Invalid text at {place}: {cause}. Save the file as UTF-8 and try again.")
+    raise FileError(f"Invalid text at {place}: {cause}. Save the file as uncompressed UTF-8 text.")
 
 
 def format_line_and_column(text: str, position: int, first_line: int = 1, first_column: int = 1) -> str:
@@ -189,28 +124,29 @@ def _build_invalid_json_error(text: str, position: int, start: tuple[int, int], 
 
 
 def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
-    """Return the position and cause of a syntax error, consistently across Python versions."""
-    position = error.pos
-    before, found = text[:position].rstrip(), text[position : position + 1]
-    if error.msg.startswith("Illegal trailing comma"):  # Python 3.13 and later
-        return position, "trailing comma"
+    """Return the position and cause of a syntax error.
+
+    Python's message is used, except where it hides the cause. It is "Expecting property name enclosed in double quotes"
+    for a comment, a typographic quote, a no-break space and, before 3.13, a trailing comma.
+    """
+    before = text[: error.pos].rstrip()
+    found = text[error.pos : error.pos + 1]
+    if _YAML.match(text):
+        return len(text) - len(text.lstrip()), "this looks like YAML. Convert it to JSON"
     if not found:
         return len(before), "unexpected end (a closing bracket is missing, or the text is cut off)"
-    if not error.msg.startswith(("Expecting", "Extra data")):
-        found = ""  # inside a string, any character is fine
-    if found in {"}", "]"} and before.endswith(","):
+    if error.msg.startswith("Illegal trailing comma"):
+        return error.pos, "trailing comma"
+    if found in "}]" and before.endswith(","):
         return len(before) - 1, "trailing comma"
-    if found and text.startswith(("//", "/*", "#"), position):
-        return position, "comments are not allowed"
-    if found and found in "'\u2018\u2019\u201c\u201d\u201e":
-        return position, f'use straight double quotes (") instead of {found}'
-    if found and not found.isprintable():
-        return position, f"invisible character U+{ord(found):04X}"
-    if found in _OTHER_FORMATS and not before:
-        return position, _OTHER_FORMATS[found]
-    if text.startswith(("{{", "${"), position) or (found == "{" and before.endswith("{")):
-        return position, "unfilled template placeholder"
-    return position, next((cause for start, cause in _CAUSES if error.msg.startswith(start)), "unexpected text")
+    if text.startswith(("//", "/*", "#"), error.pos):
+        return error.pos, "comments are not allowed"
+    if text.startswith("```", error.pos):
+        return error.pos, "remove the Markdown code fence (```)"
+    if not found.isascii() and not found.isalnum():
+        return error.pos, f"unexpected character U+{ord(found):04X} ({unicodedata.name(found, 'unnamed').lower()})"
+    # Some messages end with "at" or "starting at", which Python follows with the position.
+    return error.pos, re.sub(r"( starting)? at$", "", error.msg[0].lower() + error.msg[1:])
 
 
 def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -244,7 +180,7 @@ def _exceeds_max_depth(value: Any) -> bool:
 def _validate_json_tokens(text: str, start: tuple[int, int]) -> None:
     """Raise FileError, with a line and column, for problems such as duplicate keys or NaN.
 
-    Python's JSON parser either accepts these or doesn't report where they are.
+    Python's parser either accepts these or doesn't report where they are, which users need in a long file.
     """
     open_keys: list[set[str]] = []
     for token in _TOKEN.finditer(text):

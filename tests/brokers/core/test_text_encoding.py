@@ -20,7 +20,7 @@ DOCUMENT = {"queues": [{"name": "größe \U0001f407 \ufffd", "arguments": {"x-ma
 ENCODINGS = [
     (encoding, bom)
     for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
-    for bom in ("", "\ufeff")
+    for bom in ("", "\ufeff", "\ufeff\ufeff")
 ]
 
 
@@ -41,24 +41,23 @@ def test_every_unicode_encoding_gives_the_same_content(encoding: str, bom: str) 
         (b'{\n "a": [1],\n}', "Invalid JSON at line 2, column 10: trailing comma."),
         (b"[\r\n1,\r\n2,\r\n]", "line 3, column 2: trailing comma."),
         ("[\r1,\r]".encode("utf-16"), "line 2, column 2: trailing comma."),
-        (b'{"a": 1\n "b": 2}', "line 2, column 2: missing comma"),
+        (b'{"a": 1\n "b": 2}', "line 2, column 2: expecting ',' delimiter."),
         (b'{"a": [1,\n', "line 1, column 10: unexpected end"),
-        (b'{"a": "b', "line 1, column 7: missing closing quote"),
+        (b'{"a": "b', "line 1, column 7: unterminated string."),
         (b'{\n // note\n "a": 1}', "line 2, column 2: comments are not allowed"),
-        (b"{'a': 1}", "line 1, column 2: use straight double quotes"),
-        ('{"a":\u00a01}'.encode(), "line 1, column 6: invisible character U+00A0"),
-        (b'{"a": "x\ny"}', "line 1, column 9: line break or control character"),
-        (b'{"pattern": "^amq\\."}', "line 1, column 18: invalid escape"),
-        (b'{"a": {{ .Values.a }}}', "line 1, column 8: unfilled template placeholder"),
-        (b"{}\n{}", "line 2, column 1: more text after the end"),
-        (b"```json\n{}\n```", "Markdown code fence"),
-        (b"<html>", "looks like HTML"),
+        (b"{'a': 1}", "line 1, column 2: expecting property name enclosed in double quotes."),
+        ("{\u201ca\u201d: 1}".encode(), "column 2: unexpected character U+201C (left double quotation mark)."),
+        ('{"a":\u00a01}'.encode(), "line 1, column 6: unexpected character U+00A0 (no-break space)."),
+        (b'{"a": "x\ny"}', "line 1, column 9: invalid control character."),
+        (b'{"pattern": "^amq\\."}', "line 1, column 18: invalid \\escape"),
+        (b"{}\n{}", "line 2, column 1: extra data"),
+        (b"<html>", "line 1, column 1: expecting value."),
         (b"# export\nqueues:\n  - name: a\n", "looks like YAML"),
         (b"- name: a\n", "looks like YAML"),
         (b"", "The file is empty."),
         (b"\xef\xbb\xbf \n", "The file is empty."),
-        (gzip.compress(b"{}"), "compressed (gzip)"),
-        (zstandard.compress(b"{}"), "compressed (zstd)"),
+        (gzip.compress(b"{}"), "Save the file as uncompressed UTF-8 text."),
+        (zstandard.compress(b"{}"), "Save the file as uncompressed UTF-8 text."),
         (b'{"a": {"b": "\\"b\\":"}, "b": 1,\n "\\u0061": 2}', 'line 2, column 2: duplicate key "a".'),
         (b'{"a": NaN}', "line 1, column 7: NaN is not a JSON number"),
         (b"[1e999]", "line 1, column 2: number out of range"),
@@ -67,7 +66,7 @@ def test_every_unicode_encoding_gives_the_same_content(encoding: str, bom: str) 
         (b"[" * (MAX_DEPTH + 1) + b"]" * (MAX_DEPTH + 1), f"column {MAX_DEPTH + 1}: nested too deeply"),
         (b"[" * 100_000, f"column {MAX_DEPTH + 1}: nested too deeply"),
         ('{\n"größe": 1}'.encode("cp1252"), "Invalid text at line 2, column 4: byte 0xF6 is not UTF-8."),
-        ("{\n}".encode("utf-16")[:-1], "line 2, column 1: an incomplete character"),
+        ("{\n}".encode("utf-16")[:-1], "an incomplete character, so it is cut off"),
         (b"{}\n" + "{}".encode("utf-16-le"), "line 2, column 2: a zero byte"),
     ],
 )
@@ -86,6 +85,11 @@ def test_reading_continues_after_a_bad_line() -> None:
     assert next(lines) == (3, "3")
     with pytest.raises(FileError, match="Line 4 is longer than 10 characters"):
         next(lines)
+
+
+def test_utf16_stream_that_is_cut_off_is_refused() -> None:
+    with pytest.raises(FileError, match="cut off"):
+        list(split_lines(io.BufferedReader(io.BytesIO("1\n2\n".encode("utf-16")[:-1])), 10))
 
 
 @all_cases("prefix", ["\ufeff", "# Issuer: Müller CA\r\n"])

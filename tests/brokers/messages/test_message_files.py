@@ -78,7 +78,7 @@ def test_file_that_is_cut_off_anywhere_is_refused() -> None:
         ('{}\n{"body": "ö"}'.encode("latin-1"), "Invalid text at line 2, column 11: byte 0xF6 is not UTF-8."),
         (b'{}\n{\n  "body": 1\n}', "Line 2: body must be text."),
         (b"{}\n\nbody", "Invalid JSON at line 3, column 1"),
-        (b'{}\n{"body": "a"\n{}\n', "Invalid JSON at line 3, column 1: missing comma or closing bracket"),
+        (b'{}\n{"body": "a"\n{}\n', "Invalid JSON at line 3, column 1: expecting ',' delimiter"),
         (b"[" * 100_000, "Invalid JSON at line 1, column 202: nested too deeply"),
         (b"[{},\n]", "Invalid JSON at line 1, column 4: trailing comma"),
         (b"[{}\n{}]", "Invalid JSON at line 2, column 1: missing comma"),

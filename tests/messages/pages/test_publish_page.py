@@ -96,7 +96,7 @@ def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: s
         ({"queue": "é" * 200}, "Enter at most 255 bytes."),
         ({"headers": "[1]"}, "Enter a JSON object, such as"),
         ({"headers": '{"a": 1, "a": 2}'}, "line 1, column 10: duplicate key"),
-        ({"headers": '{"a": }'}, "Invalid JSON at line 1, column 7: expected a value"),
+        ({"headers": '{"a": }'}, "Invalid JSON at line 1, column 7: expecting value"),
         ({"headers": '{"a":' * 100_000}, "nested too deeply"),
         ({"headers": '{"a": 1' + "0" * 5000 + "}"}, "number out of range"),
         ({"headers": '{"a": NaN}'}, "NaN is not a JSON number"),
