@@ -1,4 +1,7 @@
-"""Repairs pasted YAML, and explains syntax errors without quoting a value or PyYAML's own text."""
+"""Repairs pasted YAML, and explains syntax errors without quoting a value or PyYAML's own text.
+
+PyYAML's messages can contain a secret. For `password: *hunter2`, it reports "found undefined alias 'hunter2'".
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reads JSON values from a stream, one at a time, in linear time and with memory for only the largest value."""
+"""Reads JSON values from a stream, one at a time, in linear time and with memory for only the largest value.
+
+ijson would accept duplicate keys and change a lone surrogate to `?`. Its errors quote the file and have no line number.
+"""
 
 from __future__ import annotations
 
