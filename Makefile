@@ -17,7 +17,7 @@ BIN := $(VENV)/bin
 UV := $(BIN)/uv
 COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-emit-find-links \
 	--no-header --python-version 3.11
-RUNTIME := --extra machines --extra layout pyproject.toml
+RUNTIME := --extra machines pyproject.toml
 INSTALL_RUNTIME = bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt
 # Also installs the .proto compiler. A running Warren serves site/, so only a complete manual replaces it.
 BUILD_MANUAL = $(INSTALL_RUNTIME) .ci/requirements-checkout.txt && \

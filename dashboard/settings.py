@@ -424,8 +424,5 @@ LOGGING = {
         # Its debug messages and warnings have the request's path, which can contain a webhook's token.
         "urllib3": {"level": "ERROR"},
         "django.request": {"level": "ERROR"},
-        # These log every step of a graph layout.
-        "rust-sugiyama": {"level": "WARNING"},
-        "connected_components": {"level": "WARNING"},
     },
 }

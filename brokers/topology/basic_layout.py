@@ -1,4 +1,8 @@
-"""A layered graph layout in plain Python, for installations without the optional fast-sugiyama library."""
+"""A layered layout for acyclic graphs.
+
+fast-sugiyama has no wheels for Alpine or RHEL 8, so Warren couldn't be installed there. On generated topologies, it had
+between 25% fewer and 4% more edge crossings, and took up to 12 times as long.
+"""
 
 from __future__ import annotations
 

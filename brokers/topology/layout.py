@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from brokers.topology import basic_layout
+from brokers.topology.basic_layout import lay_out_components
 
 N = TypeVar("N")
 
@@ -32,9 +32,8 @@ def lay_out_graph(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]
     links = [(source, target) for source, target in edges if source != target]
     linked = dict.fromkeys(end for edge in links for end in edge)
     numbers = {node: number for number, node in enumerate(linked)}
-    # The layout library aborts the whole process if the graph has a cycle.
     onward = _break_cycles(len(linked), sorted({(numbers[source], numbers[target]) for source, target in links}))
-    components = _lay_out_components(sorted(onward)) if onward else []
+    components = lay_out_components(sorted(onward)) if onward else []
     places: dict[int, Position] = {}
     paths: dict[tuple[int, int], tuple[Position, ...]] = {}
     top = 0.0
@@ -54,26 +53,12 @@ def lay_out_graph(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]
     )
 
 
-def _lay_out_components(edges: list[basic_layout.Edge]) -> list[basic_layout.Component]:
-    try:
-        from fast_sugiyama import from_edges  # noqa: PLC0415 - optional, because some platforms have no wheel
-    except ImportError:
-        return basic_layout.lay_out_components(edges)
-    components: list[basic_layout.Component] = []
-    for positions, _, _, drawn in from_edges(edges, vertex_spacing=1, dummy_vertices=True, dummy_size=0.6):
-        highest = max(y for _, (_, y) in positions)
-        places = {int(node): (round(highest - y), float(x)) for node, (x, y) in positions}
-        components.append((places, [(int(source), int(target)) for source, target in drawn or ()]))
-    return components
-
-
 def _extract_edge_waypoints(
     here: Mapping[int, Position], drawn: Iterable[tuple[int, int]], nodes: int
 ) -> dict[tuple[int, int], tuple[Position, ...]]:
     """Return the points that each long edge passes through on its way across several columns.
 
-    The layout library adds a dummy node for each such point. `nodes` is the number of real nodes, so any index at or
-    above it is a dummy node.
+    Each such point is a dummy node. `nodes` is the number of real nodes, so any index at or above it is a dummy node.
     """
     following: dict[int, list[int]] = {}
     for source, target in drawn:

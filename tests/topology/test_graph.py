@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 from itertools import pairwise
-from unittest.mock import patch
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -63,19 +61,8 @@ def test_grouping_by_prefix_loses_no_names(names: list[str], most: int) -> None:
 
 @settings(max_examples=scale_examples(40))
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=40))
-def test_layout_has_no_overlapping_nodes(edges: list[tuple[int, int]]) -> None:
+def test_layout_keeps_nodes_and_edges_apart(edges: list[tuple[int, int]]) -> None:
     found = lay_out_graph(range(13), edges)
-    places = sorted((place.column, place.row) for place in found.places.values())
-    assert len(places) == 13
-    for (column, row), (beside, below) in pairwise(places):
-        assert column != beside or below - row > 0.9
-
-
-@settings(max_examples=scale_examples(40))
-@given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=40))
-def test_layout_without_the_library_keeps_nodes_and_edges_apart(edges: list[tuple[int, int]]) -> None:
-    with patch.dict(sys.modules, fast_sugiyama=None):
-        found = lay_out_graph(range(13), edges)
     assert len(found.places) == 13
     points = [*found.places.values(), *(point for path in found.paths.values() for point in path)]
     for (column, row), (beside, below) in pairwise(sorted((point.column, point.row) for point in points)):

@@ -31,16 +31,16 @@ def test_target_installs_no_development_tools(target):
 
 
 @pytest.mark.slow
-def test_install_keeps_other_packages_and_survives_a_missing_layout_wheel(tmp_path):
-    venv, layout = tmp_path / "venv", tmp_path / "layout.txt"
+def test_install_keeps_other_packages_and_repeats_only_for_a_changed_file(tmp_path):
+    venv, extra = tmp_path / "venv", tmp_path / "extra.txt"
     run(sys.executable, "-m", "venv", venv)
     run(venv / "bin/pip", "install", "iniconfig")
-    layout.write_text(f"fast-sugiyama==0.0.0 --hash=sha256:{'0' * 64}\n")
-    command = ("bash", ".ci/make-venv", sys.executable, venv, "install", ".ci/requirements-checkout.txt", layout)
-    assert "will use the basic layout" in run(*command)
+    extra.write_text("# first\n")
+    command = ("bash", ".ci/make-venv", sys.executable, venv, "install", ".ci/requirements-checkout.txt", extra)
+    assert "Installing" in run(*command)
     run(venv / "bin/python", "-c", "import iniconfig, mkdocs")
     assert run(*command) == ""
     # `make demo` first installs only some of the files.
     assert run(*command[:-1]) == ""
-    layout.write_text(f"fast-sugiyama==0.0.0 --hash=sha256:{'1' * 64}\n")
+    extra.write_text("# second\n")
     assert "Installing" in run(*command)
