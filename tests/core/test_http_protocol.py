@@ -1,11 +1,12 @@
-"""Tests that a request which offers an upgrade to HTTP/2 keeps its body."""
+"""Tests the HTTP parser that the web process is started with."""
 
 import asyncio
+from contextlib import asynccontextmanager
 
-from uvicorn import Config
-from uvicorn.server import ServerState
+from uvicorn import Config, Server
+from uvicorn.main import main
 
-from dashboard.core.http_protocol import HttpProtocol
+from dashboard.install.supervisor.processes import list_processes
 
 HEAD = b"PUT / HTTP/1.1\r\nHost: warren\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n"
 
@@ -18,12 +19,26 @@ async def echo(_scope, receive, send):
     await send({"type": "http.response.body", "body": b"<%b>" % b"".join(message["body"] for message in messages)})
 
 
+@asynccontextmanager
+async def connect():
+    options = main.make_context("uvicorn", list_processes()[0].argv[3:]).params
+    parser = {name: options[name] for name in ("http", "h11_max_incomplete_event_size")}
+    server = Server(Config(echo, port=0, log_config=None, lifespan="off", **parser))
+    serving = asyncio.create_task(server.serve())
+    try:
+        async with asyncio.timeout(30):
+            while not server.started:  # noqa: ASYNC110 - uvicorn has no event for this
+                await asyncio.sleep(0.01)
+            reader, writer = await asyncio.open_connection(*server.servers[0].sockets[0].getsockname())
+            yield reader, writer
+            writer.close()
+    finally:
+        server.should_exit = True
+        await serving
+
+
 async def test_declined_upgrade_keeps_the_body_and_the_connection():
-    config = Config(echo, log_config=None, ws="none")
-    loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: HttpProtocol(config, ServerState(), {}), "127.0.0.1", 0)
-    async with server, asyncio.timeout(30):
-        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
+    async with connect() as (reader, writer):
         for request, ending in (
             (HEAD + b"Content-Length: 2\r\n\r\n{}", b"<{}>"),
             (HEAD + b"\r\n", b"<>"),
@@ -34,4 +49,11 @@ async def test_declined_upgrade_keeps_the_body_and_the_connection():
         ):
             writer.write(request)
             assert b"HTTP/1.1 400" not in await reader.readuntil(ending)
-        writer.close()
+
+
+async def test_large_headers_can_arrive_in_parts():
+    async with connect() as (reader, writer):
+        writer.write(b"GET / HTTP/1.1\r\nHost: warren\r\nCookie: " + b"a" * 60_000)
+        await asyncio.sleep(0.1)
+        writer.write(b"\r\n\r\n")
+        assert (await reader.readline()).startswith(b"HTTP/1.1 200")

@@ -48,7 +48,9 @@ def list_processes() -> list[Child]:
     web = [
         *(python, "-m", "uvicorn", "dashboard.asgi:application"),
         *("--host", settings.WARREN_HOST, "--port", str(settings.WARREN_PORT)),
-        *("--http", "dashboard.core.http_protocol:HttpProtocol"),
+        # httptools drops the body of a request with `Upgrade: h2c`, which Java's HttpClient and `curl --http2` send.
+        # By default, h11 allows only 16 kB of headers, and a sign-in proxy's cookies and groups can exceed that.
+        *("--http", "h11", "--h11-max-incomplete-event-size", "131072"),
         *("--ws", "websockets-sansio", "--lifespan", "auto", "--timeout-graceful-shutdown", "3"),
         # WARREN_PROXIES, not uvicorn, decides whether to trust X-Forwarded-For.
         *("--log-level", "warning", "--no-access-log", "--no-server-header", "--no-proxy-headers"),
