@@ -364,7 +364,7 @@ STATICFILES_DIRS = [
 ]
 STATICFILES_FINDERS = [
     "dashboard.core.static_files.NarrowFileSystemFinder",
-    "dashboard.core.static_files.NarrowAppDirectoriesFinder",
+    "django.contrib.staticfiles.finders.AppDirectoriesFinder",
 ]
 STORAGES = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage"},

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 from typing import Any
 
-from django.contrib.staticfiles.finders import AppDirectoriesFinder, FileSystemFinder
+from django.contrib.staticfiles.finders import FileSystemFinder
 from django.core.files.storage import Storage
 from django.core.handlers.asgi import ASGIRequest
 from django.http import FileResponse, HttpRequest
+from django.http.response import HttpResponseBase
 from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.storage import CompressedManifestStaticFilesStorage
 
-HTMX = "django_htmx/htmx-2.min.js"
+_IMPORT = r'(?P<matched>(?P<keyword>\bfrom |\bimport[ (])"(?P<url>\.[^"]*\.js)")'
 
 
 class NarrowFileSystemFinder(FileSystemFinder):
@@ -26,32 +27,16 @@ class NarrowFileSystemFinder(FileSystemFinder):
                 yield path, storage
 
 
-class NarrowAppDirectoriesFinder(AppDirectoriesFinder):
-    """A static file finder that skips all builds of django_htmx except the one that Warren uses."""
-
-    def list(self, ignore_patterns: Iterable[str] | None) -> Iterable[Any]:
-        path: str
-        for path, storage in super().list(ignore_patterns):
-            if not path.startswith("django_htmx/") or path == HTMX:
-                yield path, storage
-
-
 class StaticFilesMiddleware(WhiteNoiseMiddleware):  # type: ignore[misc]
-    """WhiteNoise with asynchronous streaming, because Django warns about synchronous iterators under ASGI."""
+    """WhiteNoise that streams all files asynchronously under ASGI, where Django warns about synchronous iterators."""
 
-    @staticmethod
-    def serve(static_file: Any, request: HttpRequest) -> FileResponse:
-        """Return the file, the requested range of it, or a 304 response."""
-        response: FileResponse = WhiteNoiseMiddleware.serve(static_file, request)
-        make_streaming_response_async(request, response)
+    def __call__(self, request: HttpRequest) -> HttpResponseBase:
+        response: HttpResponseBase = super().__call__(request)
+        if isinstance(request, ASGIRequest) and isinstance(response, FileResponse):
+            pieces = response.streaming_content
+            if isinstance(pieces, Iterable):
+                response.streaming_content = _iterate_async(pieces)
         return response
-
-
-def make_streaming_response_async(request: HttpRequest, response: FileResponse) -> None:
-    """Make a streaming response asynchronous under ASGI, where Django warns about synchronous iterators."""
-    pieces = response.streaming_content
-    if isinstance(request, ASGIRequest) and isinstance(pieces, Iterable):
-        response.streaming_content = _iterate_async(pieces)
 
 
 async def _iterate_async(content: Iterable[bytes]) -> AsyncIterator[bytes]:
@@ -68,11 +53,7 @@ class HashedStorage(CompressedManifestStaticFilesStorage):  # type: ignore[misc]
 
     # Each level of imports can take one pass.
     max_post_process_passes = 20
-    support_js_module_import_aggregation = True
-    _js_module_import_aggregation_patterns = (
-        "js/*.js",
-        CompressedManifestStaticFilesStorage._js_module_import_aggregation_patterns[1],  # noqa: SLF001
-    )
+    patterns = (*CompressedManifestStaticFilesStorage.patterns, ("js/*.js", [(_IMPORT, '%(keyword)s"%(url)s"')]))
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

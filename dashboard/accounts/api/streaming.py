@@ -33,6 +33,15 @@ _running: Counter[int] = Counter()
 _lock = threading.Lock()
 
 
+class _Stream(StreamingHttpResponse):
+    on_close: Callable[[], object] | None = None
+
+    def close(self) -> None:
+        if self.on_close:
+            self.on_close()
+        super().close()
+
+
 def encode_csv_error(detail: str) -> bytes:
     return format_csv_line([f"error: {detail}"]).encode()
 
@@ -60,16 +69,15 @@ def build_download_response(
         raise
     answer.headers["Content-Disposition"] = f'attachment; filename="{file_name}"'
     # Release the slot whether the response is sent, interrupted or never started.
-    weakref.finalize(answer, release)
-    answer._resource_closers.append(release)  # type: ignore[attr-defined] # noqa: SLF001 - Django's own way
+    answer.on_close = weakref.finalize(answer, release)
     return answer
 
 
-def build_streaming_response(request: HttpRequest, pieces: Iterator[bytes], content_type: str) -> StreamingHttpResponse:
+def build_streaming_response(request: HttpRequest, pieces: Iterator[bytes], content_type: str) -> _Stream:
     content = _iterate_in_thread(pieces) if isinstance(request, ASGIRequest) else pieces
     # Tell nginx not to buffer the response.
     headers = {"X-Accel-Buffering": "no"}
-    return StreamingHttpResponse(content, content_type=f"{content_type}; charset=utf-8", headers=headers)
+    return _Stream(content, content_type=f"{content_type}; charset=utf-8", headers=headers)
 
 
 def _stop_without_access(
@@ -124,12 +132,10 @@ def _register_active_download(user_id: int) -> Callable[[], None]:
                 headers={"Retry-After": "5"},
             )
         _running[user_id] += 1
-    once = [user_id]
 
     def unregister_download() -> None:
         with _lock:
-            if once:
-                _running[once.pop()] -= 1
+            _running[user_id] -= 1
 
     return unregister_download
 

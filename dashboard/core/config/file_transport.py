@@ -2,7 +2,8 @@
 
 The original transport writes directly to the message's final file. If a worker reads that file before the write
 finishes, or if the disk was full, the worker gets an empty message and exits. This version writes to a temporary file
-and then renames it. It also skips unreadable messages.
+and then renames it. It also skips unreadable messages. `_put` and `_get` are the methods that Kombu's `AbstractChannel`
+documents for transports to implement.
 """
 
 from __future__ import annotations

@@ -11,7 +11,6 @@ from django.conf import settings
 from django.db import connections
 from mcp.server import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
-from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
 from mcp.server.transport_security import TransportSecuritySettings
 from mcp.types import ToolAnnotations
 
@@ -57,13 +56,12 @@ async def handle_mcp_request(scope: Scope, receive: Receive, send: Send) -> None
         await _send_unauthorized(send)
         return
     CALLER.set(asker)
+    server = get_mcp_server()
     # DNS rebinding protection is unnecessary, because every request needs a token that a browser page doesn't have.
-    manager = StreamableHTTPSessionManager(
-        app=get_mcp_server()._lowlevel_server,  # noqa: SLF001 - the SDK's app needs a lifespan of its own
-        json_response=True,
-        stateless=True,
-        security_settings=TransportSecuritySettings(enable_dns_rebinding_protection=False),
-    )
+    security = TransportSecuritySettings(enable_dns_rebinding_protection=False)
+    # This creates a new session manager. A manager can run only once, and the app's own lifespan never starts.
+    server.streamable_http_app(json_response=True, stateless_http=True, transport_security=security)
+    manager = server.session_manager
     async with manager.run():
         await manager.handle_request(scope, receive, send)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from django.core.exceptions import SuspiciousFileOperation
-from django.http import FileResponse, Http404, HttpRequest
+from django.http import Http404, HttpRequest
 from django.http.response import HttpResponseBase
 from django.urls import path
 from django.utils.cache import patch_cache_control
@@ -11,7 +11,6 @@ from django.views import static
 from django.views.decorators.http import require_safe
 
 from dashboard.core.config.data_folder import FILES_DIR
-from dashboard.core.static_files import make_streaming_response_async
 
 SITE_DIR = FILES_DIR / "site"
 
@@ -28,8 +27,6 @@ def serve_manual(request: HttpRequest, file: str = "index.html") -> HttpResponse
     except (Http404, SuspiciousFileOperation, OSError) as error:
         # Django's own message would reveal the installation's path.
         raise Http404("The manual has no such page.") from error
-    if isinstance(response, FileResponse):
-        make_streaming_response_async(request, response)
     patch_cache_control(response, private=True, no_cache=True)
     return response
 

@@ -51,7 +51,6 @@ OTHER_STREAMS = {
     "dashboard/accounts/api/streaming.py",
     # Public files.
     "dashboard/core/static_files.py",
-    "dashboard/shell/views/manual.py",
     # A tap checks its reader's access even while it has nothing to send. See tests/messages/tap.
     "dashboard/messages/api/tap.py",
 }
