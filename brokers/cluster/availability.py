@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-import msgspec
-
 from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.management.structs import Queue
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary
 
@@ -69,8 +67,5 @@ def locate_lasting_queues(queues: Iterable[KnownObject], assume_online: Collecti
 
 @cache_per_object
 def _decode_replicas(detail: bytes, assume_online: frozenset[str]) -> Replicas:
-    try:
-        replicas = read_replicas(msgspec.json.decode(detail, type=QueueDetail))
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        return read_replicas(QueueDetail())
+    replicas = read_replicas(decode_queue_detail(detail))
     return replicas._replace(online=replicas.online | (replicas.members & assume_online))

@@ -22,8 +22,8 @@ from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Incident, Problem, ProblemStatus
 from brokers.problems.queue_incidents import find_source_queue, group_by_queue, is_loss
 from brokers.rabbitmq.libraries.client_names import is_default_client_name
-from brokers.registry.details import QueueDetail
-from brokers.status.details import decode_object_detail, get_queue_traits
+from brokers.registry.details import decode_queue_detail
+from brokers.status.details import get_queue_traits
 
 _BACKLOG_CODES = frozenset({BACKLOG, Code.LOSING_MESSAGES, Code.EXPIRING})
 # No outage changes a broker's topology or permissions.
@@ -193,7 +193,7 @@ def _get_rule(problem: Problem) -> Rule | None:
 
 @cache_per_object
 def _list_required_nodes(encoded: bytes, is_down: bool) -> tuple[str, ...]:
-    detail = decode_object_detail(encoded, QueueDetail)
+    detail = decode_queue_detail(encoded)
     if len(detail.members) > 1:
         return detail.members if is_down else ()
     return (detail.node,) if detail.node else detail.members

@@ -12,8 +12,7 @@ from brokers.findings.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST, 
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.problems.problem import Incident, Problem
-from brokers.registry.details import QueueDetail
-from brokers.status.details import decode_object_detail
+from brokers.registry.details import decode_queue_detail
 
 # What a failure leaves behind stays open for days. It is related only to the symptoms that begin within this time.
 RELATED_MS = 1_800_000
@@ -101,7 +100,7 @@ def _find_only_dead_letter_source(snapshot: LatestSnapshot, slot: int) -> str:
     # The backlog of a dead-letter queue that has consumers may be their fault.
     if row is None or table.get_metric_values("consumers")[row] > 0:
         return ""
-    detail = decode_object_detail(table.objects[row].detail, QueueDetail)
+    detail = decode_queue_detail(table.objects[row].detail)
     return detail.dead_letters_of[0] if len(detail.dead_letters_of) == 1 else ""
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.dead_letters.problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letters.queues import SourceQueues
 from brokers.rabbitmq.dead_letters.routes import Reason
@@ -172,3 +173,15 @@ class NodeDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     partitions: tuple[str, ...] = ()
     # When Warren first saw the node in maintenance mode, in Unix milliseconds. A stopped node keeps that mode.
     drained_ms: int | None = None
+
+
+def decode_queue_detail(raw: bytes) -> QueueDetail:
+    """Decode a queue's stored definition. If it is missing or unreadable, all its fields are unknown."""
+    try:
+        return msgspec.json.decode(raw or b"{}", type=QueueDetail)
+    except msgspec.MsgspecError:
+        return QueueDetail()
+
+
+# For checks that run for every queue in every poll.
+get_queue_detail = cache_per_object(decode_queue_detail)

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
 from brokers.core.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, get_queue_detail
 from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.selection import NameSelection, decode_queue_detail, is_dead_letter_detail, is_work_queue
+from brokers.registry.selection import NameSelection, is_dead_letter_detail, is_work_queue
 from brokers.registry.slots import KnownObject
 
 # In place of a kind: queues, exchanges and nodes.
@@ -49,7 +49,7 @@ class PatternCheck:
 
     def list_queue_details(self, broker: str, vhost: str, selection: NameSelection) -> list[QueueDetail]:
         matches = _iter_matches("queue", self._list_vhosts("queue", broker, vhost), selection)
-        return [decode_queue_detail(detail) for _, detail in matches]
+        return [get_queue_detail(detail) for _, detail in matches]
 
     def find_warning(self, kind: str, broker: str, vhost: str, selection: NameSelection, entry: str = "pattern") -> str:
         """Return a warning about the patterns that match nothing, or "". `entry` is what holds the patterns."""

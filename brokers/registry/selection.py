@@ -14,11 +14,10 @@ from typing import Any, Final
 
 import msgspec
 
-from brokers.core.object_cache import cache_per_object
 from brokers.core.text.formats import format_display_name
 from brokers.core.units.patterns import unescape_glob
 from brokers.rabbitmq.libraries.catalog import is_delay_queue
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import get_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_temporary_queue
 
@@ -109,27 +108,19 @@ EVERYTHING: Final = NameSelection()
 
 def is_work_queue(name: str, detail: bytes) -> bool:
     """Return False for a dead-letter, retry or temporary queue. `detail` is the queue's stored `QueueDetail`."""
-    queue = decode_queue_detail(detail)
+    queue = get_queue_detail(detail)
     is_retry = queue.waits or queue.delays_in_worker or is_delay_queue(name)
     return not (queue.is_confirmed_dead_letter_queue or is_retry or is_temporary_queue(name, queue))
 
 
 def is_meant_to_wait(detail: bytes) -> bool:
     """Return whether old messages are normal for a queue: dead letters, or Dramatiq's delayed tasks."""
-    queue = decode_queue_detail(detail)
+    queue = get_queue_detail(detail)
     return queue.is_confirmed_dead_letter_queue or queue.delays_in_worker
 
 
 def is_dead_letter_detail(detail: bytes) -> bool:
-    return decode_queue_detail(detail).is_dead_letter_queue
-
-
-@cache_per_object
-def decode_queue_detail(detail: bytes) -> QueueDetail:
-    try:
-        return msgspec.json.decode(detail or b"{}", type=QueueDetail)
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        return QueueDetail()
+    return get_queue_detail(detail).is_dead_letter_queue
 
 
 def _drop_repeats(patterns: Iterable[str]) -> tuple[str, ...]:

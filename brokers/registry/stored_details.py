@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-import msgspec
-
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.models import BrokerObject
 
 
 def load_queue_details(broker_id: int, vhost: str, names: Collection[str]) -> list[QueueDetail]:
     rows = BrokerObject.objects.filter(broker=broker_id, kind="queue", vhost=vhost, name__in=names)
-    return [msgspec.json.decode(bytes(one) or b"{}", type=QueueDetail) for one in rows.values_list("detail", flat=True)]
+    return [decode_queue_detail(bytes(one)) for one in rows.values_list("detail", flat=True)]

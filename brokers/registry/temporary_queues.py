@@ -8,16 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-import msgspec
 from django.db.models import Q
 
 from brokers.core.clock import DAY_MS, MINUTE_MS
-from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.rabbitmq.policies.policy import does_pattern_match_name
-from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.details import DOWN, QueueDetail, get_queue_detail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, UNDEFINED, KnownObject
 
@@ -54,12 +52,12 @@ def is_targeted_expiry_policy(policy: Policy | None) -> bool:
 
 def is_known_as_temporary(queue: KnownObject) -> bool:
     """Return whether a stored queue, deleted or not, is temporary."""
-    return is_temporary_queue(queue.name, _decode_detail(queue.detail))
+    return is_temporary_queue(queue.name, get_queue_detail(queue.detail))
 
 
 def is_deleted_if_unreported(queue: KnownObject) -> bool:
     """Return whether a queue is temporary, and a healthy broker reports its metrics for as long as it exists."""
-    detail = _decode_detail(queue.detail)
+    detail = get_queue_detail(queue.detail)
     if not is_temporary_queue(queue.name, detail):
         return False
     return detail.state not in {*DOWN, "minority"} and detail.type != "rabbit_mqtt_qos0_queue"
@@ -70,7 +68,7 @@ def classify_stored_queues(broker_id: int, vhost: str, names: Iterable[str]) -> 
     wanted = sorted(set(names))
     queues = BrokerObject.objects.filter(broker_id=broker_id, kind="queue", vhost=vhost)
     return {
-        name: is_temporary_queue(name, _decode_detail(bytes(detail)))
+        name: is_temporary_queue(name, get_queue_detail(bytes(detail)))
         for start in range(0, len(wanted), BATCH)
         for name, detail in queues.filter(name__in=wanted[start : start + BATCH]).values_list("name", "detail")
         if bytes(detail) != UNDEFINED
@@ -103,12 +101,4 @@ def _iter_siblings(broker_id: int, vhost: str, name: str) -> Iterator[tuple[str,
     candidates = queues.filter(match_family_candidates(name))
     for other, detail in candidates.values_list("name", "detail"):
         if bytes(detail) != UNDEFINED and build_family_regex(other) == family:
-            yield other, _decode_detail(bytes(detail))
-
-
-@cache_per_object
-def _decode_detail(detail: bytes) -> QueueDetail:
-    try:
-        return msgspec.json.decode(detail, type=QueueDetail)
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        return QueueDetail()
+            yield other, get_queue_detail(bytes(detail))

@@ -13,7 +13,7 @@ import msgspec
 
 from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.libraries.client_names import normalize_client_name
-from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.details import DOWN, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.status.queue_capacity import LengthLimit, get_length_limit
 
@@ -58,7 +58,7 @@ def get_queue_traits(queue: KnownObject) -> QueueTraits:
 
 @cache_per_object
 def _decode_traits(raw: bytes) -> QueueTraits:
-    detail = decode_object_detail(raw, QueueDetail)
+    detail = decode_queue_detail(raw)
     is_dlq, limit = detail.is_dead_letter_queue, get_length_limit(detail)
     return QueueTraits(
         holds_dead_letters=is_dlq,

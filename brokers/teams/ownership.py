@@ -6,14 +6,12 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 
-import msgspec
-
 from brokers.core.object_cache import cache_per_object
 from brokers.core.versions import Version, cache_until_changed
 from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.work_queues import WorkQueueLookup
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 from brokers.teams.models import Membership, QueueProfile, Team
 from brokers.teams.patterns import PatternMatcher, QueuePattern, list_queue_patterns
@@ -168,7 +166,7 @@ def _list_dead_letter_source_queues(encoded: bytes) -> tuple[str, ...]:
 
     Return an empty tuple if the details list only some of those queues.
     """
-    detail = msgspec.json.decode(encoded, type=QueueDetail)
+    detail = decode_queue_detail(encoded)
     return detail.dead_letters_of if detail.dead_letter_sources <= len(detail.dead_letters_of) else ()
 
 

@@ -18,9 +18,8 @@ from brokers.findings.finding import Finding
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.client_names import is_default_client_name
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.status.details import (
-    decode_object_detail,
     describe_application,
     get_application_name,
     get_queue_traits,
@@ -66,7 +65,7 @@ def fit_advice_to_evidence(context: Context, findings: Sequence[Finding]) -> lis
 
 def describe_unacked_growth(snapshot: LatestSnapshot, row: int) -> str:
     table = snapshot.table(Kind.QUEUE)
-    detail = decode_object_detail(table.objects[row].detail, QueueDetail)
+    detail = decode_queue_detail(table.objects[row].detail)
     clients = [detail.main_holder] if detail.main_holder else detail.last_clients
     names = format_names(sorted(set(map(describe_application, clients)))) if clients else "consumers"
     unacked = format_quantity(table.get_metric_values("unacked")[row], "unacked message")

@@ -16,8 +16,8 @@ from brokers.metrics.exits.failure_state import FailureState
 from brokers.metrics.series.current import get_metric_values_for_objects
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.details import QueueDetail
-from brokers.status.details import decode_object_detail, get_queue_traits
+from brokers.registry.details import decode_queue_detail
+from brokers.status.details import get_queue_traits
 from brokers.status.queue_capacity import LengthLimit, find_reached_length_limit
 
 # A past depth is shown for comparison only if it is at least this old.
@@ -140,7 +140,7 @@ def build_queue_group(
     rates = None if lost is None else np.array([lost[row] for row in rows])
     order = np.argsort(-(depths if rates is None else rates), kind="stable")
     largest = rows[int(order[0])]
-    detail = decode_object_detail(table.objects[largest].detail, QueueDetail)
+    detail = decode_queue_detail(table.objects[largest].detail)
     signs = ConsumerStateMetrics(
         **{
             name: float(get_metric_column(snapshot, Kind.QUEUE, name)[largest])

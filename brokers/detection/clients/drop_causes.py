@@ -24,7 +24,7 @@ from brokers.rabbitmq.libraries.generated_names import NameOrigin, find_name_ori
 from brokers.rabbitmq.management.channels import get_average_rate
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.own_queues import is_own_queue
-from brokers.registry.details import ExchangeDetail, QueueDetail
+from brokers.registry.details import ExchangeDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import KnownObject
 from brokers.status.details import decode_object_detail, get_queue_traits
@@ -156,7 +156,7 @@ def read_vanished_queues(broker: Broker, exchange: KnownObject, routing: Routing
     gone = queues.filter(gone_ms__range=(started_ms - MINUTE_MS, started_ms + MINUTE_MS))
     sources = {}
     for name, encoded in gone.filter(first_seen_ms__lt=started_ms - 3 * MINUTE_MS).values_list("name", "detail"):
-        detail = decode_object_detail(bytes(encoded), QueueDetail)
+        detail = decode_queue_detail(bytes(encoded))
         has_fixed_name = find_name_origin(name) is NameOrigin.CHOSEN and not is_own_queue(name)
         if has_fixed_name and detail.auto_delete and not detail.exclusive:
             sources[name] = detail.bound_to

@@ -16,7 +16,7 @@ from brokers.findings.finding import Finding
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings
 from brokers.rabbitmq.dead_letters.routes import Reason
-from brokers.registry.details import NodeDetail, QueueDetail
+from brokers.registry.details import NodeDetail, decode_queue_detail
 from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.status.details import decode_object_detail
 
@@ -36,7 +36,7 @@ def recommend_dead_letter_routes(context: Context) -> Result:
 
 @cache_per_object
 def _needs_route(raw: bytes, version: str) -> bool:
-    detail = decode_object_detail(raw, QueueDetail)
+    detail = decode_queue_detail(raw)
     settings = get_dead_letter_settings("", detail.arguments, detail.effective_policy, detail.type, version=version)
     return settings.exchange is None and Reason.DELIVERY_LIMIT in settings.reasons and not detail.is_dead_letter_queue
 

@@ -32,10 +32,9 @@ from brokers.metrics.series.metrics import Kind
 from brokers.metrics.series.read import read_series
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.policies.policy import get_effective_value
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
-from brokers.status.details import decode_object_detail
 from brokers.timeline.compare import CONSUMER_EXITED, CONSUMER_TIMEOUT
 from brokers.timeline.recorder import record_requeue
 from brokers.timeline.state import State, Subscriber
@@ -171,7 +170,7 @@ def _examine(
     subscribers: Sequence[Subscriber],
     logged: Sequence[Observation],
 ) -> _Timeout | None:
-    detail, is_exact = decode_object_detail(queue.detail, QueueDetail), load_release(broker) >= _QUORUM_ONLY
+    detail, is_exact = decode_queue_detail(queue.detail), load_release(broker) >= _QUORUM_ONLY
     if is_exact and detail.type != "quorum":
         return None
     setting = get_effective_value("consumer-timeout", detail.arguments, detail.effective_policy, detail.type)

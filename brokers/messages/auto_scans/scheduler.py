@@ -29,7 +29,7 @@ from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
 from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 
 # The time between two attempts on a queue that has changed.
@@ -99,7 +99,7 @@ def _observe_covered_queues(broker: Broker, snapshot: LatestSnapshot) -> Iterato
     for index, queue in enumerate(table.objects):
         if (queue.vhost, queue.name) in collected:
             continue
-        detail = msgspec.json.decode(queue.detail or b"{}", type=QueueDetail)
+        detail = decode_queue_detail(queue.detail)
         if not detail.is_dead_letter_queue or not any(rule.matches(queue.vhost, queue.name) for rule in rules):
             continue
         depth = ready[index] + unacked[index]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-import msgspec
 import numpy as np
 from django.db.models import Count, Min
 
@@ -20,7 +19,7 @@ from brokers.metrics.series.latest_snapshot import LatestSnapshot, get_latest_sn
 from brokers.metrics.series.metrics import DISCARDED, Kind
 from brokers.metrics.series.read import read_series
 from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import BrokerObject
 
 # A large broker's counters are polled every 5 minutes.
@@ -67,7 +66,7 @@ def _settle_queue(broker_id: int, vhost: str, queue: str) -> None:
 
 def _list_counters(queue: BrokerObject) -> list[str]:
     """Return the counters that a message of this queue raises at its delivery limit. They cover the whole broker."""
-    detail = msgspec.json.decode(bytes(queue.detail) or b"{}", type=QueueDetail)
+    detail = decode_queue_detail(bytes(queue.detail))
     route = get_dead_letter_settings(queue.name, detail.arguments, detail.effective_policy, "quorum")
     dropped = DISCARDED["delivery_limit", "quorum"]
     has_no_route = detail.type is not None and route.exchange is None

@@ -36,7 +36,7 @@ from brokers.rabbitmq.policies.policy import get_effective_value
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.versions import parse_major_minor_version
 from brokers.registry.connections import get_http_clients, get_management_user_client
-from brokers.registry.details import NodeDetail, QueueDetail
+from brokers.registry.details import NodeDetail, QueueDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.topology.reading import fetch_topology
 
@@ -334,7 +334,7 @@ def _load_polled_definition(broker: Broker, vhost: str, queue: str) -> QueueDeta
     stored = rows.values_list("detail", flat=True).first()
     if stored is None:
         return None
-    detail = msgspec.json.decode(bytes(stored), type=QueueDetail)
+    detail = decode_queue_detail(bytes(stored))
     return None if detail.type is None else detail
 
 
@@ -350,7 +350,7 @@ def _load_dead_letter_source_queues(
     if detail.all_source_queues.count > len(names):
         return None
     sources = [
-        (name, msgspec.json.decode(bytes(row), type=QueueDetail))
+        (name, decode_queue_detail(bytes(row)))
         for name, row in rows.filter(name__in=names).values_list("name", "detail")
     ]
     if len(sources) < len(names):

@@ -6,14 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.core.object_cache import cache_per_object
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.slots import ObjectIndex
 
 # These numbers are stored, so add new patterns at the end. 0 means unknown.
@@ -60,9 +59,6 @@ def build_work_hints(
 
 @cache_per_object
 def _decode_hint(raw: bytes) -> tuple[int, bool, bool]:
-    try:
-        detail = msgspec.json.decode(raw, type=QueueDetail)
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        return 0, False, False
+    detail = decode_queue_detail(raw)
     code = CODES[detail.library_pattern.pattern] if detail.library_pattern else 0
     return code, detail.workers_blocked, detail.workers_full

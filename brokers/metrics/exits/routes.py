@@ -7,15 +7,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-import msgspec
-
 from brokers.core.by_broker import BrokerCache
 from brokers.core.object_cache import cache_per_object
 from brokers.rabbitmq.dead_letters.problems import Code
 from brokers.rabbitmq.dead_letters.routes import Reason
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
 from brokers.rabbitmq.policies.policy import get_effective_value
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary
 
@@ -165,10 +163,7 @@ def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, 
 
 @cache_per_object
 def _decode_settings(raw: bytes, *, is_temporary: bool = False) -> ExitSettings:
-    try:
-        detail = msgspec.json.decode(raw or b"{}", type=QueueDetail)
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        detail = QueueDetail()
+    detail = decode_queue_detail(raw)
 
     def get_limit(name: str, default: float = math.inf) -> float:
         value = get_effective_value(name, detail.arguments, detail.effective_policy, detail.type)

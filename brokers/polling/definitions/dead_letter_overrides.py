@@ -9,7 +9,7 @@ from django.db import transaction
 
 from brokers.metrics.series.metrics import Kind
 from brokers.registry import slots
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject, DeadLetterOverride
 from brokers.registry.slots import UNDEFINED, ObjectName
 
@@ -39,7 +39,7 @@ def set_override(broker: Broker, vhost: str, name: str, override: bool | None) -
         DeadLetterOverride.objects.update_or_create(**queue, defaults={"is_dead_letter_queue": override})
     row = BrokerObject.objects.filter(kind=Kind.QUEUE.value, **queue).first()
     if row is not None and bytes(row.detail) != UNDEFINED:
-        detail = msgspec.json.decode(bytes(row.detail), type=QueueDetail).with_dead_letter_override(override)
+        detail = decode_queue_detail(bytes(row.detail)).with_dead_letter_override(override)
         slots.save_object_details_and_deletions(
             broker, Kind.QUEUE, {row.slot: msgspec.json.encode(detail, order="deterministic")}, {}
         )

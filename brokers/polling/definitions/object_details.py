@@ -40,13 +40,12 @@ from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.policies import policy
 from brokers.rabbitmq.routing.keys import StepBudget
 from brokers.rabbitmq.routing.simulation import Router
-from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail
+from brokers.registry.details import ExchangeDetail, QueueDetail, VhostDetail, decode_queue_detail
 from brokers.registry.slots import KnownObject, ObjectName
 from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue
 
 # Deterministic encoding makes equal details byte-identical, so only real changes are written.
 _encoder = msgspec.json.Encoder(order="deterministic")
-_decoder = msgspec.json.Decoder(QueueDetail)
 
 
 V = TypeVar("V", Policy, Exchange, Binding)
@@ -424,10 +423,7 @@ def _find_dead_letter_roles(
 
 
 def _decode_stored_detail(queue: KnownObject | None) -> QueueDetail:
-    try:
-        return _decoder.decode(queue.detail if queue else b"{}")
-    except msgspec.MsgspecError:
-        return QueueDetail()
+    return decode_queue_detail(queue.detail if queue else b"")
 
 
 def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -25,7 +24,7 @@ from brokers.polling.responses.management_metrics import count_messages_neither_
 from brokers.polling.responses.types import NO_SAMPLES, ObjectMetrics, Samples, Scrape
 from brokers.polling.snapshot.labels import LabelCache
 from brokers.polling.snapshot.slot_positions import sum_by_object_id
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.slots import ObjectName
 
 # From this release on, quorum queues always report a consumer capacity of 0 (measured on 4.3.6).
@@ -272,7 +271,7 @@ def _choose_one_reporting_node_per_queue(
     owned: dict[str, list[int]] = {node: [] for node in by_node}
     for slot in contested.tolist():
         queue = labels.directory.get_object(Kind.QUEUE, slot)
-        leader = msgspec.json.decode(queue.detail, type=QueueDetail).node if queue else None
+        leader = decode_queue_detail(queue.detail).node if queue else None
         if leader in owned and slot in by_node[leader]:
             owned[leader].append(slot)
     return {node: np.array(slots, dtype=np.int64) for node, slots in owned.items()}

@@ -9,8 +9,8 @@ from brokers.metrics.consumer_states.pace_store import QueueWork, WorkSource, ge
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.libraries.work_patterns import WorkPattern
-from brokers.registry.details import QueueDetail
-from brokers.status.details import decode_object_detail, describe_application, get_queue_traits
+from brokers.registry.details import decode_queue_detail
+from brokers.status.details import describe_application, get_queue_traits
 
 WORK_LABELS = {
     WorkPattern.SUBSCRIBED: "Subscribed",
@@ -27,7 +27,7 @@ def get_queue_work(snapshot: LatestSnapshot | None, slot: int) -> QueueWork:
     row = snapshot.table(Kind.QUEUE).find_row(slot) if snapshot else None
     if snapshot is None or row is None:
         return QueueWork()
-    detail = decode_object_detail(snapshot.table(Kind.QUEUE).objects[row].detail, QueueDetail)
+    detail = decode_queue_detail(snapshot.table(Kind.QUEUE).objects[row].detail)
     return get_broker_paces(snapshot.broker_id, snapshot.at_ms).get_work(slot, detail)
 
 
@@ -53,7 +53,7 @@ def describe_missed_pace(snapshot: LatestSnapshot, slot: int) -> str:
         parts.append(f"last {verb} {_format_roughly((snapshot.at_ms - work.worked_ms) / 1000)} ago")
     text = "; ".join(filter(None, parts))
     details = [f"{text[0].upper()}{text[1:]}."] if text else []
-    is_full = decode_object_detail(table.objects[row].detail, QueueDetail).workers_full
+    is_full = decode_queue_detail(table.objects[row].detail).workers_full
     if is_full and table.get_metric_values("consumers")[row] > 0:
         details.append("Celery’s scheduled tasks may be filling the prefetch limit, which blocks other tasks.")
     names = sorted(set(map(describe_application, get_queue_traits(table.objects[row]).last_consumers)))

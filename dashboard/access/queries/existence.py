@@ -7,9 +7,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-import msgspec
-
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import BrokerObject
 from dashboard.access.queries.visible_permissions import VisibleAccess
 
@@ -32,4 +30,4 @@ def check_whether_object_exists(visible: VisibleAccess, vhost: str, kind: str, n
     row = BrokerObject.objects.filter(broker=visible.broker, kind="queue", vhost=vhost, name=name, gone_ms=None).first()
     if row is None:
         return Existence.NO
-    return Existence.EXCLUSIVE if msgspec.json.decode(bytes(row.detail), type=QueueDetail).exclusive else Existence.YES
+    return Existence.EXCLUSIVE if decode_queue_detail(bytes(row.detail)).exclusive else Existence.YES

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from typing import NamedTuple, TypeVar
 
-import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -23,7 +22,7 @@ from brokers.metrics.series.current import compute_total_messages
 from brokers.metrics.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.metrics.series.metrics import STOCKS, Kind
 from brokers.rabbitmq.versions import parse_major_minor_version
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.selection import NameSelection, is_work_queue
 from brokers.registry.slots import KnownObject
 from dashboard.common.metrics.read_time import get_metric_last_read_time_ms
@@ -127,14 +126,6 @@ class QueueAttributeColumns:
 
 
 TEXTS = ("name", "vhost", "type", "word", "policy", "node", "features")
-
-
-def decode_queue_detail(raw: bytes) -> QueueDetail:
-    """Decode a queue's stored definition. Return an empty definition if it can't be decoded."""
-    try:
-        return msgspec.json.decode(raw or b"{}", type=QueueDetail)
-    except msgspec.MsgspecError:
-        return QueueDetail()
 
 
 def list_feature_abbreviations(detail: QueueDetail) -> tuple[str, ...]:

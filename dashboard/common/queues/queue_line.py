@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from brokers.metrics.definition import Form
 from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from dashboard.common.lists.cell_cache import CellCache
 from dashboard.common.lists.columns import Column, Floats, Indices
@@ -20,7 +20,7 @@ from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.cell_keys import build_queue_key
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip
-from dashboard.common.queues.arrays import BrokerQueues, QueueRows, decode_queue_detail
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows
 from dashboard.common.queues.badges import list_row_badges
 from dashboard.common.queues.state_names import Badge, State
 from dashboard.common.queues.states import get_state_by_rank, get_state_ranks

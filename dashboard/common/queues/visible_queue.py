@@ -11,7 +11,7 @@ from brokers.core.nul_characters import remove_nul_characters
 from brokers.metrics.current_values import get_metric_column, get_metric_value
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.metrics.series.metrics import Kind
-from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.details import DOWN, QueueDetail, decode_queue_detail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
 from brokers.registry.temporary_queues import is_deleted_if_unreported
@@ -21,7 +21,6 @@ from dashboard.accounts.rights import Rights
 from dashboard.audit_log.queries.search import NO_CHANGE
 from dashboard.common.metrics.cell_keys import build_queue_key
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
-from dashboard.common.queues.arrays import decode_queue_detail
 from dashboard.common.queues.fetch_queue import FetchedQueue, fetch_queue, merge_fetched_queue_definition
 from dashboard.common.queues.recent_steps import CATCH_UP_MS, find_recent_actions
 from dashboard.common.queues.verdicts import QueueVerdict, Verdicts, load_verdicts

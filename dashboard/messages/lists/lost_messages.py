@@ -12,9 +12,9 @@ from brokers.core.by_broker import BrokerCache
 from brokers.core.text import formats
 from brokers.core.text.queue_links import build_queue_url
 from brokers.rabbitmq.dead_letters.problems import Code, DeadLetterProblem
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from brokers.status.text.dead_letter_routes import ANY_KEY, describe_routing_problem
-from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
+from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns
 
 # The number of groups shown, largest first.
 SHOWN = 6

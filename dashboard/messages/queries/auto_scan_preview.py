@@ -8,8 +8,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
 
-import msgspec
-
 from brokers.core import clock
 from brokers.core.text.formats import format_duration
 from brokers.messages.auto_scans import safety
@@ -27,7 +25,7 @@ from brokers.messages.queues import facts
 from brokers.messages.queues.amqp10_use import describe_amqp10_loss
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermissionsError
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 from brokers.status.broker_facts import BrokerFacts, load_broker_facts
 from brokers.status.duplicate_clusters import is_same_cluster
@@ -89,8 +87,7 @@ def list_matching_queues(rule: AutoScanRule) -> list[QueueKey]:
     return sorted(
         (vhost, name)
         for vhost, name, detail in rows
-        if rule.matches(vhost, name)
-        and msgspec.json.decode(bytes(detail) or b"{}", type=QueueDetail).is_dead_letter_queue
+        if rule.matches(vhost, name) and decode_queue_detail(bytes(detail)).is_dead_letter_queue
     )
 
 

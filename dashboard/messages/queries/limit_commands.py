@@ -19,7 +19,7 @@ from brokers.metrics.series.latest_snapshot import get_latest_snapshot
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.management.structs import Policy, Queue
 from brokers.rabbitmq.policies.vhost import VhostPolicies
-from brokers.registry.details import QueueDetail, VhostDetail
+from brokers.registry.details import VhostDetail, decode_queue_detail
 from brokers.registry.models import Broker
 from brokers.registry.selection import is_dead_letter_detail
 from brokers.status.broker_facts import BrokerFacts, load_broker_facts
@@ -41,7 +41,7 @@ def build_limit_commands(broker: Broker) -> str | None:
     for queue, consumers in zip(table.objects, table.get_metric_values("consumers"), strict=True):
         if not is_dead_letter_detail(queue.detail) or queue.vhost not in vhosts:
             continue
-        detail = msgspec.json.decode(queue.detail, type=QueueDetail)
+        detail = decode_queue_detail(queue.detail)
         is_followed = any(rule.matches(queue.vhost, queue.name) for rule in rules)
         record = Queue(vhost=queue.vhost, name=queue.name, type=detail.type, arguments=detail.arguments)
         if is_followed and not consumers > 0 and _needs_policy(record, vhosts[queue.vhost], version):

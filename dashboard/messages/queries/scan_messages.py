@@ -17,10 +17,10 @@ from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import StoredMessage
 from brokers.metrics.series.metrics import Kind
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import BrokerObject
 from dashboard.accounts.guards import describe_missing_permission
 from dashboard.accounts.rights import Permission, Rights
-from dashboard.common.queues.arrays import decode_queue_detail
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields, find_distinguishing_fields
 from dashboard.messages.queries.message_view import (
     MessageEvent,

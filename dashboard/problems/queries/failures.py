@@ -20,9 +20,8 @@ from brokers.notifications.text.exceptions import format_exception
 from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import is_failing_work
 from brokers.rabbitmq.libraries.catalog import derive_work_queue_name
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import BrokerObject
-from brokers.status.details import decode_object_detail
 from dashboard.accounts.rights import Permission, Rights
 
 # Messages fail for a while before the failures become a problem.
@@ -112,7 +111,7 @@ def _is_readable(scan: Scan, _version: str) -> bool:
 def _find_only_source(scan: Scan) -> str:
     queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
     encoded = queues.filter(name=scan.queue).order_by("-first_seen_ms").values_list("detail", flat=True).first()
-    sources = decode_object_detail(bytes(encoded or b""), QueueDetail).dead_letters_of
+    sources = decode_queue_detail(bytes(encoded or b"")).dead_letters_of
     if not sources:
         return derive_work_queue_name(scan.queue)
     return sources[0] if len(sources) == 1 else ""

@@ -9,7 +9,8 @@ import numpy as np
 
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.policies.policy import get_effective_value
-from dashboard.common.queues.arrays import decode_queue_detail, get_queue_attribute_columns
+from brokers.registry.details import decode_queue_detail
+from dashboard.common.queues.arrays import get_queue_attribute_columns
 from dashboard.common.queues.visible_queue import VisibleQueue
 
 

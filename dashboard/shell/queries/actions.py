@@ -9,8 +9,7 @@ from django.urls import reverse
 
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
-from brokers.registry.details import QueueDetail
-from brokers.status.details import decode_object_detail
+from brokers.registry.details import QueueDetail, decode_queue_detail
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules
@@ -65,7 +64,7 @@ class ObjectAction:
 
 
 def get_queue_definition(item: SearchItem) -> QueueDetail:
-    return decode_object_detail(item.polled.detail, QueueDetail) if item.polled else QueueDetail()
+    return decode_queue_detail(item.polled.detail) if item.polled else QueueDetail()
 
 
 def _build_has_permission_predicate(

@@ -14,7 +14,7 @@ from brokers.core.nul_characters import remove_nul_characters
 from brokers.rabbitmq.management.structs import Policy
 from brokers.rabbitmq.policies import policy
 from brokers.rabbitmq.policies.copies import is_own_policy
-from brokers.registry.details import QueueDetail, VhostDetail
+from brokers.registry.details import QueueDetail, VhostDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.timeline.models import AffectedObject
 from brokers.timeline.state import POLICY_KINDS
@@ -214,7 +214,7 @@ def _load_possible_dead_letter_queues(place: EventScope, queues: QuerySet[Broker
     if len(latest) == _MAX_MESSAGE_ACTIONS:
         for name, detail in queues.filter(gone_ms=None).values_list("name", "detail"):
             if b'"dead_letters_of":["' in bytes(detail):
-                found[name] = msgspec.json.decode(bytes(detail), type=QueueDetail)
+                found[name] = decode_queue_detail(bytes(detail))
     return found
 
 

@@ -1,15 +1,15 @@
 """Temporary queues don't fill the caches for good."""
 
-from brokers.registry.selection import decode_queue_detail
+from brokers.registry.details import get_queue_detail
 from dashboard.core.config.heap import release_unused_memory
 
 
 def test_decoded_settings_are_released_every_15_minutes(clock):
     clock.advance(1800)
     release_unused_memory()
-    first = decode_queue_detail(b'{"type":"classic"}')
+    first = get_queue_detail(b'{"type":"classic"}')
     release_unused_memory()
-    assert decode_queue_detail(b'{"type":"classic"}') is first
+    assert get_queue_detail(b'{"type":"classic"}') is first
     clock.advance(900)
     release_unused_memory()
-    assert decode_queue_detail(b'{"type":"classic"}') is not first
+    assert get_queue_detail(b'{"type":"classic"}') is not first

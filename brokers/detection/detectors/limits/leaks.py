@@ -6,8 +6,6 @@ import heapq
 from collections import Counter
 from typing import Final
 
-import msgspec
-
 from brokers.core.clock import HOUR_MS, MINUTE_MS
 from brokers.detection.clients.queues import select_lasting_queues
 from brokers.detection.detectors.limits.growth import Reading, add_reading, find_steady_growth
@@ -16,7 +14,7 @@ from brokers.detection.detectors.limits.owners import find_owner
 from brokers.detection.detectors.limits.state import Holder, Leak, Resource, State
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.management.channels import ChannelInfo, get_average_rate
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.temporary_queues import is_temporary_queue
 
 _MAX_TRACKED: Final = 200
@@ -88,7 +86,7 @@ def _count_abandoned_queues(inventory: Inventory, holder: Holder, start: Reading
         queue = inventory.queues.objects[row]
         if queue.first_seen_ms < start.at_ms - MINUTE_MS:
             continue
-        detail = msgspec.json.decode(queue.detail, type=QueueDetail)
+        detail = decode_queue_detail(queue.detail)
         if consumers[row] == 0:
             expiries = (detail.arguments.get("x-expires"), detail.effective_policy.get("expires"))
             expires_soon = any(isinstance(ms, int) and ms <= HOUR_MS for ms in expiries)

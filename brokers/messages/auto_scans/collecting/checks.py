@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-import msgspec
-
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, space
 from brokers.messages.auto_scans.safety import (
@@ -25,7 +23,7 @@ from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings, is_named_like_dead_letter_queue
 from brokers.rabbitmq.policies.derived import is_delivery_limit_disabled
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, get_recent_topology
 
@@ -109,7 +107,7 @@ def find_obstacle_in_records(broker: Broker, vhost: str, queue: str) -> Obstacle
 def find_obstacle_in_role(broker: Broker, vhost: str, queue: str) -> Obstacle | None:
     """Return an obstacle if the last poll showed that this isn't a dead-letter queue."""
     polled = broker.objects_seen.filter(kind=Kind.QUEUE, vhost=vhost, name=queue, gone_ms=None).first()
-    detail = msgspec.json.decode(bytes(polled.detail if polled else b"") or b"{}", type=QueueDetail)
+    detail = decode_queue_detail(bytes(polled.detail if polled else b""))
     is_known = detail.type is not None and not detail.role_unknown
     if not is_known or detail.is_dead_letter_queue:
         return None

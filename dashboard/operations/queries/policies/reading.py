@@ -7,8 +7,6 @@ from collections import defaultdict
 from dataclasses import dataclass
 from functools import cached_property
 
-import msgspec
-
 from brokers.metrics.series.metrics import Kind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management.client import Management
@@ -18,7 +16,7 @@ from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.rabbitmq.policies.vhost import is_temporary_policy
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
-from brokers.registry.details import QueueDetail
+from brokers.registry.details import decode_queue_detail
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
@@ -70,7 +68,7 @@ class Policies:
         vhosts = {self.vhost, *(policy.vhost for policy in (*self.regular, *self.operator))}
         for queue in self.facts.snapshot.table(Kind.QUEUE).objects:
             if queue.vhost in vhosts:
-                queue_type = msgspec.json.decode(queue.detail, type=QueueDetail).type
+                queue_type = decode_queue_detail(queue.detail).type
                 targets[queue.vhost].append(PolicyTarget(queue.name, "queue", queue_type))
         for exchange in self.facts.snapshot.table(Kind.EXCHANGE).objects:
             if exchange.name and exchange.vhost in vhosts:
