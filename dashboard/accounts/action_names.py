@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db.models import Q
 
-# Names from earlier releases and from the gateway, with the main name of the same action.
+# Other names in stored entries and from the gateway, with the main name of the same action.
 ALIASES: Final = {
     "letters.purge": "queue.purge",
     "letters.take": "letters.archive",

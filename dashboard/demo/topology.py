@@ -214,7 +214,7 @@ def _declare_objects(broker: LocalBroker, vhost: str, exchanges: dict[str, str],
             except pika.exceptions.ChannelClosedByBroker as error:
                 if error.reply_code != pika.spec.PRECONDITION_FAILED:
                     raise
-                # A visitor or an earlier release declared the queue with other arguments. Keep it and its messages.
+                # The queue was declared with other arguments. Keep it and its messages.
                 channel = connection.channel()
             for exchange, key in queue.routes:
                 channel.queue_bind(queue.name, exchange, key)

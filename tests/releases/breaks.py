@@ -170,5 +170,32 @@ BREAKS: tuple[Break, ...] = (
     Break("Commands have one name and one output format", names=tuple(_remove_look_command())),
     Break("Repeated keys and huge thresholds are refused", unrecorded="No scenario has such input."),
     Break("A failure group's key selects only that group", unrecorded="No scenario uses a key from before 1.3."),
+    Break("`5M` is no longer a duration", unrecorded="No scenario has such input."),
+    Break("Text in the wrong encoding is binary", unrecorded="No scenario has such a body."),
+    Break("A proxy's sign-in headers must be UTF-8", unrecorded="No scenario signs in through a proxy."),
+    Break("One version runs at a time", unrecorded="No scenario upgrades Warren."),
+    Break(
+        "The upgrade encrypts the whole archive",
+        names=(
+            *(
+                Name("commands", f"warren decrypt_archive{option}", "")
+                for option in ("", " --expected-messages", " default --expected-messages: 0")
+            ),
+            *(
+                Name("api", f"{method} /api/v1/message-storage returns 200 {field}", "")
+                for method in ("GET", "PATCH")
+                for field in (
+                    "encryption_delay: null|string",
+                    "needs_compaction: boolean",
+                    "unencrypted_messages: integer",
+                )
+            ),
+        ),
+    ),
+    Break(
+        "Only fallback channels get problems without an owner",
+        names=(_change_default("api", "POST /api/v1/alerts/channels default body.fallback", False, None),),
+        results=(Result("webhooks/channel/body/fallback", True),),
+    ),
     Break("Old page URLs no longer redirect", unrecorded="Page URLs aren't recorded."),
 )

@@ -35,7 +35,7 @@ from brokers.teams.document import list_team_patterns
 from brokers.teams.models import Team
 from brokers.timeline.models import Baseline
 from brokers.timeline.state import deserialize_state
-from dashboard.accounts.models import User
+from dashboard.accounts.models import Pin, User
 from dashboard.accounts.sessions import list_active_sessions
 from dashboard.install.backup.rows import get_models_from_applied_migrations
 from tests.install.backup.commands import run
@@ -73,6 +73,7 @@ def store_old_rows() -> None:
     }
     create("Baseline", broker=broker, at_ms=0, state=zstandard.compress(json.dumps(vhosts).encode()))
     user = User(pk=create("User", username="old", password="hash").pk, password="hash")
+    create("Pin", user_id=user.pk, kind="view", name="old", path="/brokers/1/failure-groups?text=a")
     session = {
         SESSION_KEY: str(user.pk),
         BACKEND_SESSION_KEY: "dashboard.sso.backend.SsoBackend",
@@ -153,6 +154,7 @@ def check_converted_rows() -> None:
     assert [channel.name for channel in Channel.objects.filter(fallback=True)] == ["api"]
     state = deserialize_state(Baseline.objects.get(broker=broker).state)
     assert (state["of 1.1"].objects, state["of 1.3"].objects) == ({}, {"queue": {"orders": {}}})
+    assert Pin.objects.get(name="old").path == "/brokers/1/dead-letters?group_text=a"
     assert get_user(SimpleNamespace(session=SessionStore("o" * 32))).username == "old"
     assert [session.key for session in list_active_sessions(User.objects.get(username="old"))] == ["o" * 32]
 

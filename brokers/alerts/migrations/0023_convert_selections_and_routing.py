@@ -24,6 +24,24 @@ def end_weekly_silences(apps, schema_editor):
     silences.exclude(renews_ms=F("ends_ms")).update(renews_ms=None)
 
 
+def limit_thresholds(apps, schema_editor):
+    """A rule with a larger threshold could no longer be saved. No metric comes near either number."""
+    rules = apps.get_model("alerts.Rule").objects.using(schema_editor.connection.alias)
+    for name in ("above", "below", "clear"):
+        rules.filter(**{f"{name}__gt": 2.0**64}).update(**{name: 1e18})
+        rules.filter(**{f"{name}__lt": -(2.0**64)}).update(**{name: -1e18})
+
+
+def add_incident_keys(apps, schema_editor):
+    """A notification that 0.1 queued has no key for its incident."""
+    notifications = apps.get_model("alerts.Notification").objects.using(schema_editor.connection.alias)
+    for row in notifications.exclude(next_try_ms=None).filter(message__has_key="rule"):
+        message = row.message
+        if message["rule"] and not message.get("incidents") and not message.get("still"):
+            incidents = [f"{message['rule']} on {message.get('broker', '')}"]
+            notifications.filter(pk=row.pk).update(message=message | {"incidents": incidents})
+
+
 def make_stand_ins_fallbacks(apps, schema_editor):
     """A channel from the API or from before 1.3 got the detected problems while there was no fallback channel."""
     alias = schema_editor.connection.alias
@@ -46,5 +64,7 @@ class Migration(migrations.Migration):
     operations = [
         migrations.RunPython(convert_selections, migrations.RunPython.noop),
         migrations.RunPython(end_weekly_silences, migrations.RunPython.noop),
+        migrations.RunPython(limit_thresholds, migrations.RunPython.noop),
+        migrations.RunPython(add_incident_keys, migrations.RunPython.noop),
         migrations.RunPython(make_stand_ins_fallbacks, migrations.RunPython.noop),
     ]

@@ -99,8 +99,7 @@ def _read_parts(text: str, bare: str) -> list[_Part]:
 
 
 def _get_unit_seconds(unit: str, bare: str) -> Fraction:
-    # Rules have always read `5M` as minutes. Beside milliseconds or days, it is more likely millions or months.
-    if unit == "M" and UNIT_SECONDS[bare] not in {1, 60}:
+    if unit == "M":
         raise ValueError("M is ambiguous. Write min for minutes, or 30d for a month.")
     if unit.lower() in {"mo", "month", "months"}:
         raise ValueError("Months differ in length. Write a number of days, such as 30d.")

@@ -159,7 +159,7 @@ def paginate_entries(rows: QuerySet[AuditEntry], *, before: int | None = None, a
 
 def get_visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, Any], str]:
     """Return an audit entry's details and result message, hiding names that the user may not see."""
-    # Earlier releases stored passwords in the query of a URI.
+    # Entries are never rewritten, and an old one can have a password in the query of a URI.
     intent: dict[str, Any] = hide_secrets(entry.intent)
     if entry.action.startswith("access.") and not rights.has_role(Role.OPERATOR, entry.broker_id, entry.vhost or None):
         # Members see their own refused attempts, and a plan or finding can name any user or vhost of the broker.

@@ -1,6 +1,6 @@
 """Describes what an audited action changed, and for whom, from its subject and stored details.
 
-Nothing is stored, so entries from earlier releases read the same as new ones.
+Nothing is stored, so old entries read the same as new ones.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Keeps revocations when a backup replaces the database.
 
 Revoking deletes a row, so an item of the backup counts as revoked if the database once had it and no longer does. That
-also works for a database that an earlier release wrote.
+also works for a database that was just migrated.
 """
 
 from __future__ import annotations

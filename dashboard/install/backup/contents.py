@@ -34,7 +34,7 @@ class TableSummary(msgspec.Struct, frozen=True):
 class BackupManifest(msgspec.Struct, frozen=True):
     """The summary of each table in a backup, and when the backup was taken (Unix milliseconds).
 
-    `keys` has the fingerprints of the keys that the backup needs. Earlier releases didn't record them.
+    `keys` has the fingerprints of the keys that the backup needs. It is empty if the backup doesn't name them.
     """
 
     taken_ms: int

@@ -53,7 +53,7 @@ def sync_limit_policies(broker_id: int) -> None:
     if broker is None:
         return
     polled = dict(broker.objects_seen.filter(kind=Kind.VHOST, gone_ms=None).values_list("name", "detail"))
-    # An earlier release or an operator's command leaves a policy without a row.
+    # An operator's command leaves a policy without a row.
     vhosts = {name for name, detail in polled.items() if LIMIT_POLICY_PREFIX.encode() in bytes(detail)}
     vhosts.update(UnlimitedQueue.objects.filter(broker=broker).values_list("vhost", flat=True))
     run = _Run(broker)

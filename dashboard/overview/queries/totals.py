@@ -1,6 +1,6 @@
 """Computes totals across brokers for clients that subscribe to the `fleet` topic of live updates.
 
-Warren's own pages no longer use this topic. It is kept because it is part of the released API.
+Only clients of the live protocol use this topic.
 """
 
 from __future__ import annotations

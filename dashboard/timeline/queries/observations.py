@@ -24,7 +24,7 @@ from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import EventSelection
 
 FOUND: Final = "Found on the broker"
-# The text after the broker's name: the current wording, followed by the wordings that earlier releases stored.
+# The text after the broker's name, in each wording that a stored event can have.
 _AFTER_BROKER_NAME: Final[dict[str, tuple[str, ...]]] = {
     EventKind.UNREACHABLE: (" is unreachable.",),
     EventKind.BACK: (" is reachable again after ", " answers again after "),

@@ -28,7 +28,7 @@ BERLIN = ZoneInfo("Europe/Berlin")
         ("bytes", 5e9, "5 GB|5gb|5,000 MB|5e9|5 gigabytes"),
         ("MiB", 512, "512|512Mi|0.5 GiB|536,870,912 B"),
         ("kB/s", 2000, "2000|2 MB/s|2MB"),
-        ("s", 7500, "7500|2 h 5 min|2h05m|125m|125M|2 hrs and 5 mins|2:05:00|≥ 2 h 05 min|5m2h"),
+        ("s", 7500, "7500|2 h 5 min|2h05m|125m|2 hrs and 5 mins|2:05:00|≥ 2 h 05 min|5m2h"),
         ("ms", 3_600_000, "3,600,000|1h|1 hr|60 Minutes"),
         ("min", 90, "90|1h30|1.5h"),
         ("ratio", 0.8, "0.8|.8|80%|80 %|80% of usual|0.8× usual|0.800"),

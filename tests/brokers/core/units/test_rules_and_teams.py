@@ -62,7 +62,7 @@ def test_file_with_ambiguous_value_is_refused(fields: str, reason: str) -> None:
     "text, milliseconds",
     {
         "5": 5000, "'5'": 5000, "''": 0, "1.500": 1500, "1e3": 10**6, "1_000": 10**6, "0x10": 16_000, "05": 5000,
-        "5M": 300_000, "1:30:00": 5_400_000, "30m1h": 5_400_000, "1.500 hours": 5_400_000,
+        "1:30:00": 5_400_000, "30m1h": 5_400_000, "1.500 hours": 5_400_000,
     }.items(),
 )  # fmt: skip
 def test_durations_in_a_rule_file(text: str, milliseconds: int) -> None:
