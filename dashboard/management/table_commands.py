@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any
 
@@ -69,9 +69,20 @@ def convert_db_errors_to_command_errors() -> Iterator[None]:
 
 @contextmanager
 def use_database() -> Iterator[None]:
-    """Run the block only if the database matches this version. Raises CommandError, also for a database error."""
-    with convert_db_errors_to_command_errors():
-        require_matching_database()
+    """Raise CommandError for a database error, and before the block's first query if the database doesn't match.
+
+    Some commands only read a file, and work without a database.
+    """
+    is_checked = False
+
+    def check_first(execute: Callable[..., Any], *arguments: Any) -> Any:
+        nonlocal is_checked
+        if not is_checked:
+            is_checked = True
+            require_matching_database()
+        return execute(*arguments)
+
+    with convert_db_errors_to_command_errors(), connection.execute_wrapper(check_first):
         yield
 
 

@@ -100,7 +100,11 @@ def test_importing_again_updates_the_rules_of_release_1_1(rules):
         "Total": [5, ["on-call"]],
         "Total (critical)": [9, []],
     }
-    assert [Rule.objects.get(name=name).object for name in ("Deep (a)", "Deep (b)", "Deep")] == ["a", "b", "c"]
+    assert [Rule.objects.get(name=name).selection.only_name for name in ("Deep (a)", "Deep (b)", "Deep")] == [
+        "a",
+        "b",
+        "c",
+    ]
     assert "No changes." in rules("apply", "--yes", text=text)[1]
 
 
@@ -125,7 +129,7 @@ def test_page_previews_and_then_imports():
         assert text in preview.text
     assert not Rule.objects.exists()
     preview.press("Import 1 rule")
-    assert Rule.objects.get().object == "invoices*"
+    assert Rule.objects.get().selection.include == ("invoices*",)
     assert AuditEntry.objects.filter(action="rule.apply", outcome="done").count() == 1
     assert "No changes." in form.press("Preview", text=TEXT).text
 

@@ -78,7 +78,7 @@ def test_polling_is_scheduled_despite_a_database_error(transactional_db: None, s
     with connection.cursor() as cursor:
         cursor.execute("ALTER TABLE collect_pollstate RENAME TO elsewhere")
         try:
-            assert sent(scheduler) == [DISPATCH, LOOK, TRACK]
+            assert sent(scheduler) == [LOOK, DISPATCH, TRACK]
         finally:
             cursor.execute("ALTER TABLE elsewhere RENAME TO collect_pollstate")
     assert sent(scheduler) == [TRACK]

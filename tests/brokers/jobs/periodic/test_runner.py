@@ -22,7 +22,7 @@ EACH_BROKER = "brokers.jobs.periodic.status.list_broker_ids"
 def declare(monkeypatch):
     def declare_task(function, interval_s=10, **options):
         monkeypatch.setitem(globals(), "work", function)
-        return PeriodicTask(name="work", label="Work", run=f"{__name__}.work", interval_s=interval_s, **options)
+        return PeriodicTask(label="Work", run=f"{__name__}.work", interval_s=interval_s, **options)
 
     return declare_task
 
