@@ -46,7 +46,8 @@ def service(monkeypatch: pytest.MonkeyPatch, settings: Any, tmp_path: Path) -> I
     with http_receiver() as receiver:
 
         def send_to_loopback(adapter: HTTPAdapter, request: PreparedRequest, **options: Any) -> Response:
-            request.url = f"http://127.0.0.1:{receiver.port}/{urlsplit(request.url).hostname}{request.path_url}"
+            if (host := urlsplit(request.url).hostname) != "127.0.0.1":
+                request.url = f"http://127.0.0.1:{receiver.port}/{host}{request.path_url}"
             return send(adapter, request, **{**options, "proxies": {}})
 
         monkeypatch.setattr(HTTPAdapter, "send", send_to_loopback)

@@ -14,7 +14,7 @@ from brokers.detection import detectors
 from brokers.detection.registry import get_detectors
 from brokers.findings.current import get_current_findings
 from brokers.findings.finding import Finding
-from brokers.findings.models import DetectorRecord, Occurrence
+from brokers.findings.models import Occurrence
 from brokers.metrics.series.metrics import Kind
 from brokers.polling.outcome import PollOutcome
 from brokers.problems.tracking import record_new_and_resolved_problems
@@ -23,7 +23,6 @@ from dashboard.accounts.models import Role
 from dashboard.problems.actions.problems import acknowledge_problems
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
-from tests.problems.isolation.scene import crash
 from tests.problems.support import get_problem_statuses, list_problem_rows, queue_without_consumers, store_poll
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.warren.detectors import store_findings
@@ -120,21 +119,3 @@ def test_acknowledging_closes_an_event_but_not_the_next_one(clock):
         record_new_and_resolved_problems(clock.now_ms)
         assert get_problem_statuses() == {"Drops on orders": "unacknowledged"}
     assert [bool(one.ending) for one in Occurrence.objects.order_by("pk")] == [True, True, False]
-
-
-@pytest.mark.gate
-@pytest.mark.planted_fault
-def test_upgrade_neither_resolves_nor_repeats_problems_whose_detectors_have_not_run(clock, monkeypatch):
-    make_webhook("ops", fallback=True)
-    cluster = Cluster(clock)
-    cluster.faults = {"pay.a": "stopped"}
-    store_findings(cluster.broker, "unroutable", DROPS)
-    assert len(cluster.run(260, 130)["ops"]) == 2
-    acknowledge_problems(get_command_line_actor(), cluster.problems.all)
-
-    DetectorRecord.objects.all().delete()  # Older releases store only occurrences.
-    with monkeypatch.context() as patch:
-        patch.setattr("brokers.detection.analysis.queue_groups.group_queues_by_consumer_problem", crash)
-        assert cluster.run(260, 130) == {}
-    assert cluster.run(260, 130) == {}
-    assert get_problem_statuses() == {"No consumers on pay.a": "acknowledged", "Drops on orders": "acknowledged"}

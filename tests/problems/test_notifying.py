@@ -252,18 +252,18 @@ def test_problem_of_a_user_goes_to_the_owner_of_its_queues_and_escalates(cluster
     assert cluster.run_for_titles(180, 60) == {"pager": ["Escalated: Access refused (billing on shop)"]}
 
 
-def test_unowned_problem_goes_to_a_teams_channel_only_if_there_is_no_other_channel(cluster, admin):
+def test_unowned_problem_goes_only_to_a_fallback_channel(cluster, admin):
     create_teams()
     Team.objects.update(queues=[])
     Channel.objects.filter(name="ops").delete()
     assert cluster.run(180, 60) == {}
     assert "no owner or fallback channel accepts this problem" in Page.open(admin, get_url(cluster)).text
-    Channel.objects.filter(name="pay").delete()
+    Channel.objects.filter(name="ship").update(fallback=True)
     assert cluster.run_for_titles(180, 60) == {"ship": [NO_CONSUMERS]}
 
 
 def test_adding_a_rule_does_not_stop_a_channels_problems(cluster):
-    channels = [make_webhook(name).name for name in ("chat", "mail")]
+    channels = [make_webhook(name, fallback=True).name for name in ("chat", "mail")]
     make_rule("Long", measure="ready", above=99, broker="shop", notify=channels)
     assert cluster.run_for_titles(180, 60) == {name: [NO_CONSUMERS] for name in channels}
 

@@ -89,7 +89,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
 )
 def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced, failing):
     with transaction.atomic():
-        create_teams(escalate_to=[make_webhook("manager").name], escalate_after_ms=60_000)
+        create_teams(escalate_to=[make_webhook("manager", fallback=False).name], escalate_after_ms=60_000)
         Channel.objects.exclude(name="ship").update(kind="slack")
         cluster, known, names, undelivered = Cluster(clock), defaultdict(set), {}, defaultdict(set)
         ever_sent = defaultdict(set)

@@ -224,7 +224,7 @@ def _store_jobs(broker: Broker) -> dict[str, Any]:
             {"vhost": VHOST, "exchange": EXCHANGE, "key": "", "whole": True, "total": 1},
         ),
         "jobs": ("operations.many", {"vhost": VHOST, "operation": "queue.purge", "every": [values]}),
-        "load": ("load.run", {"vhost": VHOST, "label": "classified"}),
+        "load": ("load.run", {"vhost": VHOST, "label": "classified", "number": 1}),
     }
     ids = {
         name: Job.objects.create(kind=kind, broker=broker, title="classified", params=params, created_ms=now_ms()).pk

@@ -205,7 +205,7 @@ def test_wrong_client_secret_does_not_revoke_access(provider, settings):
     recheck_after(minutes=6)
     assert is_signed_in(client)
     assert "WARREN_OIDC_CLIENT_SECRET" in Identity.objects.get().check_error
-    app.tasks["dashboard.sso.tasks.recheck_members"]()
+    app.tasks["dashboard.accounts.sso.tasks.recheck_members"]()
     assert "WARREN_OIDC_CLIENT_SECRET" in TaskStatus.objects.get().error
 
 

@@ -141,7 +141,7 @@ def test_rules_that_duplicate_a_health_check_are_available_but_not_preselected(s
 
 def test_rule_without_a_channel_shows_a_warning(shop, admin):
     make_rule("Waits long")
-    make_webhook("team")
+    make_webhook("team", fallback=False)
     assert "Waits long Goes to nobody Fix" in get_page_text(admin.get("/alerts/rules"))
     form = admin.get("/alerts/rules/new")
     assert "Goes to nobody Select a channel" in get_page_text(form)

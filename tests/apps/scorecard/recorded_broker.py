@@ -10,6 +10,7 @@ from urllib.parse import parse_qs, unquote
 import msgspec
 
 from brokers.rabbitmq.http.client import BrokerResponse
+from brokers.rabbitmq.http.network_errors import translate_network_error
 from tests.apps.scorecard.recorder import CERTIFICATE_CHECK
 from tests.apps.scorecard.recording import Recording
 
@@ -47,7 +48,7 @@ class RecordedBroker:
             status, body = self._read_metrics(address, parse_qs(query).get("family", []))
             content_type = "text/plain"
         if not status:
-            raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
+            raise translate_network_error(ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"), url, 0)
         return BrokerResponse(status, body, content_type, 0.001, len(body) // 20, url)
 
     def _read_metrics(self, address: str, families: list[str]) -> tuple[int, bytes]:

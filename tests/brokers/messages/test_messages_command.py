@@ -68,10 +68,10 @@ def test_exported_messages_can_be_published(vhost: str, shop: Shop, run: Run) ->
 
 def test_peek_prints_first_messages_with_positions(vhost: str, shop: Shop, run: Run) -> None:
     shop.dead_letter([b"%d" % number for number in range(12)])
-    status, lines, _ = run("look", "shop", vhost, "dead")
+    status, lines, _ = run("peek", "shop", vhost, "dead")
     found = [json.loads(line) for line in lines.splitlines()]
     assert (status, [one["position"] for one in found]) == (0, list(range(1, 11)))
-    assert json.loads(run("look", "shop", vhost, "dead", "--count", 1)[1])["redelivered"] is True
+    assert json.loads(run("peek", "shop", vhost, "dead", "--count", 1)[1])["redelivered"] is True
     # Extra fields in the peek output don't prevent publishing.
     assert run("publish", "shop", vhost, "", "--key", "work", stdin=lines.encode())[0] == 0
     assert shop.count("work") == 10
@@ -104,7 +104,7 @@ def test_archiving_requires_an_explicit_option(broker: TestBroker, vhost: str, r
         pytest.skip("Messages can arrive over the delivery limit only on 4.3 and later.")
     register_test_broker(broker, "shop")
     dead_letter_by_delivery_limit(build_amqp_address(broker, vhost), "quorum")
-    for verb in ("look", "export"):
+    for verb in ("peek", "export"):
         with pytest.raises(CommandError, match="use --allow-policy"):
             run(verb, "shop", vhost, "dlq", "--no-allow-policy")
     status, lines, said = run("export", "shop", vhost, "dlq", "--take", "--no-allow-policy")
@@ -118,7 +118,7 @@ def test_a_stream_is_read_from_an_offset(broker: TestBroker, vhost: str, shop: S
     for number in range(30):
         shop.channel.basic_publish("", "log", b"%d" % number)
     for _ in range(2):
-        status, lines, _ = run("look", "shop", vhost, "log", "--count", 5, "--offset", 12)
+        status, lines, _ = run("peek", "shop", vhost, "log", "--count", 5, "--offset", 12)
         found = [json.loads(line) for line in lines.splitlines()]
         assert (status, [one["body"] for one in found]) == (0, ["12", "13", "14", "15", "16"])
         assert [one["offset"] for one in found] == [12, 13, 14, 15, 16]

@@ -7,6 +7,7 @@ from typing import Any
 
 from django.db import models
 
+from brokers.messages.archive.notes import Doubt
 from brokers.messages.cipher import find_cipher, seal
 from brokers.registry.credentials import get_fernet
 from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS
@@ -45,6 +46,8 @@ def fill_empty_tables(connection: Any, tables: list[Any], count: int) -> None:
                     values |= {"role": "" if values["team"] else "viewer"}
                 if model._meta.label == "letters.ArchiveSegment" and (cipher := find_cipher(values["key"].sealed_key)):
                     values |= {"sealed": seal(cipher, [])}  # or a backup would report damage
+                if model._meta.label == "letters.ArchivedMessage":
+                    values |= {"doubt": Doubt.SENT}
                 values |= _make_encrypted_values(model._meta.label)
                 row = model(**values)
                 row.save_base(raw=True, force_insert=True, using=connection.alias)

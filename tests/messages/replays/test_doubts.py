@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from itertools import product
 from unittest.mock import Mock
 
@@ -179,8 +180,8 @@ def test_resending_is_recommended_for_indistinguishable_messages() -> None:
     for sent, expected in ((1, ("redelivered", True)), (2, ("identical", True))):
         job = create_ended_job(broker, Target())
         ledger.update_message_outcomes(job.pk, {(0, 0): MessageOutcome.SENT})
-        repeats = [ledger.Repeat.NO] * sent + [ledger.Repeat.REDELIVERED]
-        entries = [Entry(b"2", b"", b"work", 1, True, None, repeat=repeat) for repeat in repeats]
+        entry = partial(Entry, b"2", b"", b"work", 1, True, None)
+        entries = [entry()] * sent + [entry(note=ledger.REDELIVERED_NOTE, repeat=ledger.Repeat.REDELIVERED)]
         ledger.log_message_batch(job.pk, 1, entries, bytes([MessageOutcome.SENT] * sent + [MessageOutcome.DOUBT]))
         assert get_advice(job) == [expected]
 

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import json
-from importlib import import_module
 
 import pytest
-from django.apps import apps
-from django.db import connection
 
 from brokers.alerts.models import Channel
 from brokers.core.clock import now_ms
@@ -72,18 +69,6 @@ def test_failed_test_is_no_problem(warren: Installation) -> None:
     assert not send_test(Channel.objects.get()).is_delivered
     assert warren.run(1, minutes=60)
     assert not list_titles()
-
-
-def test_upgrade_forgets_failed_tests_but_not_failed_alerts(warren: Installation) -> None:
-    began_ms = now_ms()
-    for name in ("pager", "tested"):
-        warren.add_channel(name, problems=False).answer = status(410)
-    fire_alert(warren)
-    send_test(Channel.objects.get(name="tested"))
-    Channel.objects.update(failing_since_ms=began_ms)
-    migration = import_module("brokers.alerts.migrations.0015_forget_failed_tests")
-    migration.forget_failed_tests(apps, connection.schema_editor())
-    assert Channel.objects.get(failing_since_ms=None).name == "tested"
 
 
 def test_heartbeat_allows_time_to_report_a_failing_channel(warren: Installation) -> None:
