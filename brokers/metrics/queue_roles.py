@@ -112,7 +112,7 @@ def _decode_flags_and_ttl(detail: bytes) -> tuple[int, float]:
     """Return a queue's classification as bit flags, and its message TTL in seconds."""
     try:
         definition = _decoder.decode(detail or b"{}")
-    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
+    except msgspec.MsgspecError:  # one damaged row must not stop the poll
         return 0, math.inf
     override = definition.dead_letter_override
     is_detected = bool(definition.dead_letters_of) or definition.named_like_dlq

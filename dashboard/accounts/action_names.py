@@ -17,7 +17,7 @@ ALIASES: Final = {
     "parameter.clear": "parameter.delete",
     "global_parameter.clear": "global_parameter.delete",
 }
-# Before 1.0, these actions were recorded as replays with a special target.
+# A stored entry can name these actions as a replay with a special target.
 _REPLAY_TARGETS: Final = {"letters.delete": "deleted", "letters.archive": "the inbox"}
 
 

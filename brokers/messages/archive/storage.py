@@ -140,11 +140,6 @@ def split_ids_into_batches(sizes: Iterable[tuple[int, int]], max_count: int) -> 
         yield [pk for pk, _ in batch]
 
 
-def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
-    """Return the first IDs whose messages fit in memory together."""
-    return next(split_ids_into_batches(messages.values_list("pk", CONTENT_SIZE)[:max_count], max_count), [])
-
-
 def iter_loaded_messages(
     ids: Iterable[int], max_count: int = 500, *, skips_damaged: bool = True
 ) -> Iterator[ArchivedMessage]:

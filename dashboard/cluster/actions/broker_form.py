@@ -26,8 +26,6 @@ from brokers.registry.settings import COLUMNS, NO_OAUTH, BrokerInput
 
 # The settings of an empty form.
 BLANK = BrokerInput(name="", management_url="")
-# Name suffixes of the settings that hold URLs.
-_ADDRESSES = ("_url", "_urls")
 # Each secret is cleared together with the setting that it belongs to.
 _OWNERS = {
     "client_key_pem": "client_cert_pem",

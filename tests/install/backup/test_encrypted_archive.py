@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from dashboard.install.rollback_guard import create_rollback_guard
 from django.core.management import CommandError
 
 from brokers.core import clock
@@ -75,7 +74,6 @@ def test_restore_merges_two_archives_whose_ids_all_collide(shop, backup, empty_f
 @on_both_engines
 @pytest.mark.parametrize("upgrade", [(), UPGRADE], ids=["in place", "rebuilt"])
 def test_restore_splits_a_merged_segment_and_keeps_the_longer_retention(shop, backup, upgrade) -> None:
-    create_rollback_guard()
     update_settings(retention_days=1)
     store_each_kind(shop, "old")
     run("backup", backup)
