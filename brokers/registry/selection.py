@@ -12,8 +12,6 @@ from fnmatch import translate
 from functools import lru_cache
 from typing import Any, Final
 
-import msgspec
-
 from brokers.core.text.formats import format_display_name
 from brokers.core.units.patterns import unescape_glob
 from brokers.rabbitmq.libraries.catalog import is_delay_queue
