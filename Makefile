@@ -4,10 +4,10 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
-# The newest supported Python. The distribution's build is preferred if it can create a virtual environment, because it
+# The Python in .python-version. The distribution's build is preferred if it can create a virtual environment, because it
 # is optimized, and a default build from source, such as pyenv's, is not.
-SUPPORTED := import sys; sys.exit(sys.version_info < (3, 11))
-PYTHON ?= $(shell for p in python3.14 python3.13 python3.12 python3.11 python3; do \
+SUPPORTED := import sys; sys.exit(sys.version_info < (3, 14))
+PYTHON ?= $(shell for p in python$$(cat .python-version) python3; do \
 	/usr/bin/$$p -c 'import ensurepip; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/$$p && break; \
 	$$p -c '$(SUPPORTED)' 2>/dev/null && echo $$p && break; done)
 # Without cached bytecode, every process would compile Warren and its dependencies again.
@@ -16,7 +16,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 UV := $(BIN)/uv
 COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-emit-find-links \
-	--no-header --python-version 3.11
+	--no-header --python-version 3.14
 RUNTIME := --extra machines pyproject.toml
 INSTALL_RUNTIME = bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt
 # Also installs the .proto compiler. A running Warren serves site/, so only a complete manual replaces it.

@@ -1,11 +1,11 @@
 # By default, runs `warren up` with SQLite in the /data volume. A command such as `run web` runs one process type.
 
 # Debian 13's SQLite has the WAL-reset bug, which can corrupt the database. py-rattler is conda's client library.
-FROM python:3.13-slim AS sqlite
+FROM python:3.14-slim AS sqlite
 COPY docker/fetch_sqlite.py ./
 RUN pip install --no-cache-dir py-rattler==0.30.0 && python fetch_sqlite.py /opt/sqlite
 
-FROM python:3.13-slim AS build
+FROM python:3.14-slim AS build
 WORKDIR /source
 RUN python -m venv --without-pip /opt/warren
 COPY requirements.txt ./
@@ -27,7 +27,7 @@ RUN pip --python /opt/warren/bin/python install --no-cache-dir --no-deps .
 ENV WARREN_STATIC_DIR=/opt/warren/pages/static
 RUN WARREN_DATA_DIR=/tmp/build /opt/warren/bin/warren prepare --files-only
 
-FROM python:3.13-slim
+FROM python:3.14-slim
 ENV PATH=/opt/warren/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
     WARREN_DATA_DIR=/data \

@@ -97,6 +97,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - uses: azure/setup-helm@v4
         with:
           version: v4.2.0

@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory
 import requests
 
 from benchmarks.support.baseline import unpack_revision
+from tests.support.installs.checkouts import get_python, install_requirements
 from tests.support.warren.dashboard_server import free_port
 
 
@@ -41,9 +42,10 @@ def _measure(step: str, revision: str) -> float:
 
 
 def _time_prepare(root: Path, environment: dict[str, str]) -> float:
+    install_requirements(root)
     # pip compiles an installed Warren.
-    subprocess.run([sys.executable, "-m", "compileall", "-q", "brokers", "dashboard"], cwd=root, check=True)
-    return _time_command([sys.executable, "manage.py", "prepare"], root, environment)
+    subprocess.run([get_python(root), "-m", "compileall", "-q", "brokers", "dashboard"], cwd=root, check=True)
+    return _time_command([get_python(root), "manage.py", "prepare"], root, environment)
 
 
 def _time_test(root: Path, environment: dict[str, str]) -> float:

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from tests.support.installs.checkouts import get_python, install_requirements
+
 ROOT = Path(__file__).resolve().parents[2]
 # Imports `benchmarks` from this checkout, so that both versions are measured the same way, and all other packages from
 # the working directory.
@@ -34,6 +36,7 @@ def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
         root = Path(against).resolve() if Path(against).is_dir() else unpack_revision(against, folder / "baseline")
         if not (root / "brokers" / "metrics").is_dir():
             sys.exit(f"{against} is not Warren 1.0 or later.")
+        install_requirements(root)
         checkouts[against] = root
     return checkouts
 
@@ -49,7 +52,7 @@ def list_importable_checkouts(against: str | None, folder: Path) -> dict[str, Pa
 def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: object) -> Any:
     """Call a benchmark's function in a new process, on a checkout's code. Arguments and result are passed as JSON."""
     request = json.dumps([str(ROOT), function.__module__, function.__name__, arguments])
-    output = subprocess.check_output([sys.executable, "-c", _CHILD], cwd=root, input=request, text=True)
+    output = subprocess.check_output([get_python(root), "-c", _CHILD], cwd=root, input=request, text=True)
     return json.loads(output.splitlines()[-1])
 
 

@@ -177,12 +177,6 @@ def _middle_version(version: str) -> Stage:
     return Stage(f"rabbitmq-{version}", description, command, (version,), {"WARREN_TEST_SEEDS": "0-7"})
 
 
-def _newest_python(description: str, markers: str) -> Stage:
-    command = (sys.executable, "-m", "tests.checks.python_version", "3.14", f"not slow and {markers}")
-    return Stage("python-3.14", description, command, (OLDEST,), {"WARREN_TEST_ALL_EXAMPLES": "1"})
-
-
-_CORE = "(not gate or hypothesis or version)"
 # Prints the totals and measurements of passed tests into the log.
 _PRINT = "--capture=no"
 _CONSERVATION = "soak/test_conservation.py"
@@ -197,7 +191,13 @@ _RELEASE = (
     _middle_version("4.0"),
     _slow_tests("no-harm", "Workloads with and without Warren", "soak/no_harm", versions=(NEWEST,), SEEDS="0-23"),
     _slow_tests("default-replay", "Replays with no options", "soak/default_replay", _PRINT, SOAK="full"),
-    _newest_python("The quick tests, property tests with all examples, and the gate's broker tests", _CORE),
+    Stage(
+        "all-examples",
+        "The quick tests, property tests with all examples, and the gate's broker tests",
+        _pytest(markers="not slow and (not gate or hypothesis or version)"),
+        (OLDEST,),
+        {"WARREN_TEST_ALL_EXAMPLES": "1"},
+    ),
     _slow_tests("messages", "Peeks and replays while brokers fail", "brokers/messages"),
     _slow_tests("tap", "The live tap", "messages/tap"),
     _slow_tests("replays", "Replay jobs and their dialogs", "messages/replays"),
@@ -335,7 +335,6 @@ _SOAK = (
         {"WARREN_TEST_SOAK": "full"},
     ),
     Stage("variants", "The tests marked `soak`", _pytest(markers="soak"), (NEWEST,)),
-    _newest_python("The gate's tests that the release check doesn't run on this Python", f"not {_CORE}"),
     _slow_tests(
         "oldest",
         "What the release check runs only on the newest version",

@@ -75,6 +75,10 @@ def _remove_look_command() -> Iterator[Name]:
 
 BREAKS: tuple[Break, ...] = (
     Break(
+        "Warren requires Python 3.14, and PostgreSQL 15 or SQLite 3.37",
+        unrecorded="No scenario installs Warren.",
+    ),
+    Break(
         "A replay without a target goes to the source queue",
         results=(Result("replay/done/body/to/kind", "own_queue"),),
     ),

@@ -8,7 +8,6 @@ import os
 import re
 import sqlite3
 import subprocess
-import sys
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from typing import Any
 import psycopg
 
 from tests.releases.catalog import ROOT, read_data
+from tests.support.installs.checkouts import get_python
 from tests.support.servers.postgres import find_binaries
 
 FAKE_KEY = base64.urlsafe_b64encode(b"fake-key-for-release-fixtures-00")
@@ -66,7 +66,7 @@ class Installation:
 
     def _run_python(self, *arguments: str) -> str:
         done = subprocess.run(
-            [sys.executable, *arguments],
+            [get_python(self._root), *arguments],
             cwd=self._root,
             env=self._environment,
             capture_output=True,

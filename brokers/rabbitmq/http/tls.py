@@ -31,7 +31,7 @@ def extract_pem_blocks(text: str) -> str:
 def create_verifying_tls_context(ca_pem: str = "") -> ssl.SSLContext:
     """Return a TLS context that trusts `ca_pem`, or the system's CAs if `ca_pem` is empty.
 
-    The context verifies signatures, dates and host names, but doesn't use the strict X.509 mode that Python 3.13
+    The context verifies signatures, dates and host names, but doesn't use the strict X.509 mode that Python
     enables by default. That mode rejects some certificates that RabbitMQ's own clients and curl accept, such as a
     private CA created with `openssl req -x509`.
 

@@ -6,13 +6,13 @@ previous one has been sent, so a slow client doesn't cause chunks to pile up in 
 
 from __future__ import annotations
 
-import asyncio
 import threading
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from asgiref.sync import sync_to_async
+from django.core.exceptions import RequestAborted
 from django.core.handlers.asgi import ASGIRequest
 from django.http import HttpRequest, StreamingHttpResponse
 
@@ -148,7 +148,7 @@ async def _iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
             yield piece
     except BrokenOffError:
         # This is the only way to make Django abort a response, so that the client sees that it is incomplete.
-        raise asyncio.CancelledError from None
+        raise RequestAborted from None
     finally:
         await sync_to_async(_close)(pieces)
 

@@ -10,7 +10,6 @@ from django.core.management.base import CommandError
 from brokers.cluster.probe.load.runs import LoadTestRun
 from brokers.cluster.probe.load.settings import LoadTestSettings
 from brokers.cluster.probe.load.tally import LoadFigures
-from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
@@ -44,9 +43,7 @@ class Command(WarrenCommand):
             self.stdout.write(f"Load test {LoadTestRun(job).number} (ID {job.pk}): {describe_planned_load_test(load)}")
             if options["queue"]:
                 self.stdout.write("--queue is ignored: the test always declares its own queue.")
-            # Sleep instead of blocking in join: in Python 3.11, Ctrl-C during a join marks the thread as finished.
-            while not worker.join(0):
-                clock.sleep(0.25)
+            while not worker.join(0.25):
                 self._print_new_results(job)
         except (KeyboardInterrupt, BrokenPipeError):
             self._stop_load_test(job)

@@ -208,7 +208,6 @@ class LiveSocket:
         A database outage also closes the socket. Otherwise, the page would present stale data as live.
         """
         while True:
-            # Avoid wait_for, which can swallow this task's cancellation on Python 3.11.
             with suppress(TimeoutError):
                 # Recheck the session when it is due. Otherwise, many sockets would do so just as a poll arrives.
                 async with asyncio.timeout(self._looked + LOOK_AGAIN_S - clock.monotonic()):

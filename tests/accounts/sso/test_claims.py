@@ -26,7 +26,7 @@ JWKS = {"keys": [jwt.algorithms.ECAlgorithm.to_jwk(KEY.public_key(), as_dict=Tru
 def sign_id_token(key=KEY, algorithm="ES256", **claims):
     now = int(time.time())
     payload = {"iss": ISSUER, "aud": "warren", "sub": "u1", "iat": now, "exp": now + 60} | claims
-    return jwt.encode(payload, key, algorithm)
+    return jwt.encode(payload, key and jwt.Key.load(key, algorithm), algorithm)
 
 
 def sign_and_verify(**changes):

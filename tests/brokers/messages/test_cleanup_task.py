@@ -3,7 +3,8 @@
 from dashboard.celery import app
 
 
-def test_all_scheduled_tasks_are_registered():
+def test_all_scheduled_tasks_are_registered(monkeypatch):
+    monkeypatch.setenv("CELERY_SKIP_CHECKS", "1")
     app.loader.import_default_modules()
     tasks = {entry["task"] for entry in app.conf.beat_schedule.values()}
     assert "brokers.messages.reading.queue_lock.release_abandoned_locks" in tasks

@@ -67,7 +67,7 @@ def test_nul_characters_are_replaced() -> None:
 
 
 def test_excessive_nesting_is_rejected() -> None:
-    depth = 500_000  # Since Python 3.14, the parser's limit depends on the stack size.
+    depth = 500_000  # The parser's limit depends on the stack size.
     for body in (b"[" * depth + b"]" * depth, b'{"arguments":' * depth + b"1" + b"}" * depth):
         for decode in (decode_list, decode_object):
             with pytest.raises(MalformedError):

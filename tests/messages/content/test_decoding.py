@@ -8,6 +8,7 @@ import json
 import pickle
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import cbor2
 import fastavro
@@ -221,7 +222,9 @@ def test_invalid_avro_value_keeps_its_underlying_type(kind: str, logical_type: s
         {"name": "good", "type": {"type": "long", "logicalType": "timestamp-millis"}},
     ]
     stream = io.BytesIO()
-    fastavro.writer(stream, {"type": "record", "name": "R", "fields": fields}, [{"bad": value, "good": 0}])
+    # Otherwise, fastavro refuses to write an invalid UUID.
+    with patch.dict(fastavro.write.LOGICAL_WRITERS, clear=True):
+        fastavro.writer(stream, {"type": "record", "name": "R", "fields": fields}, [{"bad": value, "good": 0}])
     assert decode_body(build_sample_message(stream.getvalue()))[1] == {
         "bad": value,
         "good": "1970-01-01T00:00:00+00:00",

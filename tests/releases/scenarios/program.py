@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import Any
 import pika
 import requests
 
+from tests.support.installs.checkouts import get_python
 from tests.support.rabbitmq.brokers import TestBroker
 from tests.support.waiting import scale_timeout, wait_until
 from tests.support.warren.dashboard_server import DashboardServer
@@ -61,7 +61,7 @@ class Program:
         """Return a command's exit status and output. With `remote`, the command uses the API."""
         remote_settings = {"WARREN_URL": self.server.url, "WARREN_TOKEN": self.token} if remote else {}
         done = subprocess.run(
-            [sys.executable, "manage.py", *arguments],
+            [get_python(self.server.root), "manage.py", *arguments],
             cwd=self.server.root,
             env=self.server.environment | remote_settings,
             input=stdin,

@@ -25,6 +25,7 @@ import pytest
 import requests
 
 from dashboard.core.config.data_folder import DATABASE
+from tests.support.installs.checkouts import get_python
 from tests.support.installs.downloads import file_lock
 from tests.support.rabbitmq.brokers import RUN_DIR, TestBroker
 from tests.support.waiting import scale_timeout
@@ -58,7 +59,7 @@ class DashboardServer:
     def manage(self, *arguments: str, input_text: str | None = None, seconds: float = 60) -> str:
         """Run a management command on the server's data, and return its output. Raises AssertionError."""
         done = subprocess.run(
-            [sys.executable, str(self.root / "manage.py"), *arguments],
+            [get_python(self.root), str(self.root / "manage.py"), *arguments],
             env=self.environment,
             cwd=self.root,
             capture_output=True,
@@ -143,7 +144,7 @@ def start_dashboard(
         **(environment or {}),
     }
     process = subprocess.Popen(
-        [sys.executable, str(root / "manage.py"), command],
+        [get_python(root), str(root / "manage.py"), command],
         env=complete,
         cwd=root,
         stdin=subprocess.DEVNULL,

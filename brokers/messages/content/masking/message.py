@@ -28,7 +28,6 @@ _HISTORY_HEADERS: Final = frozenset({b"x-death", b"x-opt-deaths"})
 _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", b"time", b"original-expiration"})
 # A value at the end of a truncated body may be too short for its pattern to match.
 _TRUNCATION_MARGIN: Final = 1024
-# Before Python 3.11.5, a possessive group keeps what its last alternative consumed before failing, so order matters.
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
 # ASCII or UTF-16 text inside a binary body. Shorter runs of these bytes occur by chance.
 _READABLE_TEXT: Final = re.compile(rb"[ -~\r\n]{13,}|(?:[ -~\r\n]\0){13,}+")

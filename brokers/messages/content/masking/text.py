@@ -16,7 +16,7 @@ Span: TypeAlias = tuple[int, int]
 # `name=`, `"name":`, `'name' =>`, PHP's `"name";s:5:`, with the quotes escaped or not. A quoted name can have spaces.
 _NAME: Final = re.compile(
     r"""(?<![\w-])((?<=["'])[\w .-]{1,80}+(?=\\{0,8}+["'])|[\w-]{1,80}+)"""
-    # A form's `user[name]=` and `name[0]=`. Atomic groups, because `(...)?+` is broken before Python 3.11.5.
+    # A form's `user[name]=` and `name[0]=`.
     r"""(?>(?>\]|%5[Dd]|)(?>\[[0-9]{0,9}+\]|%5[Bb][0-9]{0,9}+%5[Dd]|)(?=[="'\\])|)"""
     r"""\\{0,8}+["']?+(?:;(?:s:[0-9]++|[id]):|;(?=[aO]:)|\s{0,8}+(?:=>|[:=]))\s{0,80}+"""
 )
