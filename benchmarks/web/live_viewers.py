@@ -48,7 +48,7 @@ _tokens: dict[str, str] = {}
 Subscriptions = list[tuple[str, dict[str, Any]]]
 Queues = list[tuple[str, str]]
 # Each version's label and server, while only that version is polling, and the queues to view.
-Versions = Generator[tuple[str, DashboardServer, Queues], None, None]
+Versions = Generator[tuple[str, DashboardServer, Queues]]
 
 
 class _LiveMessage(msgspec.Struct):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import TypeVar
 
 import msgspec
 
@@ -25,7 +24,6 @@ from brokers.rabbitmq.permissions.model import AccessIndex, Definitions, Permiss
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
 
-T = TypeVar("T")
 _TAG = "administrator"
 
 
@@ -135,12 +133,12 @@ def _fetch_vhosts_and_build_records(
     return build_records(users, vhosts, rows, topics, _fetch_resource(api, ["vhost-limits"], tuple[VhostLimits, ...]))
 
 
-def _fetch_resource_as_tuple(api: Management, segments: list[str], shape: type[T]) -> tuple[T, ...]:
+def _fetch_resource_as_tuple[T](api: Management, segments: list[str], shape: type[T]) -> tuple[T, ...]:
     record = _fetch_resource_or_none(api, segments, shape)
     return () if record is None else (record,)
 
 
-def _fetch_resource_or_none(api: Management, segments: list[str], shape: type[T]) -> T | None:
+def _fetch_resource_or_none[T](api: Management, segments: list[str], shape: type[T]) -> T | None:
     """Fetch and decode a resource, or return None if it doesn't exist."""
     answer = api.get(segments)
     if answer.status == HTTPStatus.NOT_FOUND:
@@ -150,11 +148,11 @@ def _fetch_resource_or_none(api: Management, segments: list[str], shape: type[T]
     return _decode_response(api, answer, shape)
 
 
-def _fetch_resource(api: Management, segments: list[str], shape: type[T]) -> T:
+def _fetch_resource[T](api: Management, segments: list[str], shape: type[T]) -> T:
     return _decode_response(api, api.get(segments), shape)
 
 
-def _decode_response(api: Management, answer: BrokerResponse, shape: type[T]) -> T:
+def _decode_response[T](api: Management, answer: BrokerResponse, shape: type[T]) -> T:
     if answer.status != 200:
         raise response_errors.build_status_error(answer, api.endpoint, missing_tag=_TAG, root=True)
     with response_errors.translate_decode_errors(answer, api.endpoint):

@@ -6,13 +6,11 @@ Define each cache at module level. If a cache has a factory function, its entrie
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
-T = TypeVar("T")
 _all: list[BrokerCache[object]] = []
 
 
-class BrokerCache(dict[int, T]):
+class BrokerCache[T](dict[int, T]):
     """A dict keyed by broker ID.
 
     The optional `make` callback creates missing entries. The optional `end` callback is called with each evicted entry.

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from itertools import dropwhile
-from typing import Any, TypeVar
+from typing import Any
 
 from django.db import connection
 from django.db.models import BooleanField, Func, Model, Q, QuerySet
 from django.db.models.expressions import RawSQL
 from django.db.models.lookups import In
-
-Row = TypeVar("Row")
 
 
 class Unindexed(Func):
@@ -48,7 +46,7 @@ def match_ids(ids: Collection[int]) -> Q:
     return Q(pk__in=RawSQL(listed, ()) if ids else [])  # noqa: S611 - only integers
 
 
-def iter_in_pages(rows: QuerySet[Any, Row], size: int) -> Iterator[Row]:
+def iter_in_pages[Row](rows: QuerySet[Any, Row], size: int) -> Iterator[Row]:
     """Yield ordered, unique rows for a caller that stops early. With `iterator()`, PostgreSQL first reads them all."""
     start = 0
     previous: list[Row] = []

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from brokers.core import clock
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _MAX_ENTRIES = 65_536
 _INTERVAL_S = 900
@@ -20,7 +18,7 @@ _clear_functions: list[Callable[[], None]] = []
 _cleared_at = clock.monotonic()
 
 
-def cache_per_object(function: F) -> F:
+def cache_per_object[F: Callable[..., Any]](function: F) -> F:
     cached = lru_cache(maxsize=_MAX_ENTRIES)(function)
     _clear_functions.append(cached.cache_clear)
     return cast("F", cached)

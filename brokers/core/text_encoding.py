@@ -62,7 +62,7 @@ def parse_json(text: str, *, first_line: int = 1, first_column: int = 1) -> Any:
     except json.JSONDecodeError as error:
         position, cause = _explain_syntax_error(text, error)
         raise _build_invalid_json_error(text, position, start, cause) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         _validate_json_tokens(text, start)
         raise
     if _SURROGATE_ESCAPE.search(text) or _exceeds_max_depth(value):

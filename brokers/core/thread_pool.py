@@ -11,12 +11,9 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from django.db import connections
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 # Long enough for a thread to outlast the pause between two runs of a task that runs every minute.
 _IDLE_S = 90.0
@@ -35,10 +32,10 @@ class ThreadPool(Executor):
         self._idle: list[threading.Event] = []
         self._is_shut_down = False
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         return self.enqueue(partial(function, *args, **kwargs))
 
-    def enqueue(self, work: Callable[[], T], *, is_urgent: bool = False) -> Future[T]:
+    def enqueue[T](self, work: Callable[[], T], *, is_urgent: bool = False) -> Future[T]:
         """Urgent work starts before any other work that is queued."""
         future: Future[T] = Future()
         with self._lock:
@@ -96,7 +93,7 @@ class ThreadPool(Executor):
         return True
 
 
-def _run(future: Future[T], function: Callable[[], T]) -> None:
+def _run[T](future: Future[T], function: Callable[[], T]) -> None:
     if future.set_running_or_notify_cancel():
         try:
             future.set_result(function())

@@ -17,16 +17,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from django.db import connection
 from django.db.models import Model
 
 from brokers.core import clock
 from brokers.core.by_broker import BrokerCache
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 # A request or task that runs longer than this reads the versions again.
 _MAX_AGE_S = 1.0
@@ -112,7 +109,7 @@ def recheck_caches() -> None:
         check.forget()
 
 
-def cache_until_changed(*versions: Version) -> Callable[[Callable[P, T]], Callable[P, T]]:
+def cache_until_changed[**P, T](*versions: Version) -> Callable[[Callable[P, T]], Callable[P, T]]:
     """Cache a function whose only argument, if any, is a broker ID. Threads share the result, so don't modify it."""
 
     def decorate(load: Callable[P, T]) -> Callable[P, T]:

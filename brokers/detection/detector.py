@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import TypeVar
 
 import msgspec
 
@@ -14,8 +13,6 @@ from brokers.findings.finding import Finding
 from brokers.findings.models import Source
 from brokers.metrics.series.latest_snapshot import LatestSnapshot
 from brokers.registry.models import Broker
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 
 class MissingInputError(Exception):
@@ -42,7 +39,7 @@ class Context:
     previous: Sequence[Finding] = ()
     state: bytes | None = None
 
-    def load_state(self, shape: type[S]) -> S:
+    def load_state[S: msgspec.Struct](self, shape: type[S]) -> S:
         return msgspec.msgpack.decode(self.state, type=shape) if self.state else shape()
 
 

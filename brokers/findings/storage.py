@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import zlib
-from typing import TypeVar
 
 import msgspec
 
@@ -12,7 +11,6 @@ from brokers.core.by_broker import BrokerCache
 from brokers.findings.finding import Finding
 from brokers.findings.models import DetectorRecord
 
-S = TypeVar("S", bound=msgspec.Struct)
 Findings = tuple[Finding, ...]
 
 # The revision and findings of each detector.
@@ -49,7 +47,7 @@ def cache_findings(broker_id: int, detector: str, revision: int, findings: Findi
     _decoded[broker_id][detector] = (revision, findings)
 
 
-def load_detector_state(broker_id: int, detector: str, shape: type[S]) -> S:
+def load_detector_state[S: msgspec.Struct](broker_id: int, detector: str, shape: type[S]) -> S:
     """Return what a detector remembered from its last successful run, or an empty state."""
     rows = DetectorRecord.objects.filter(broker_id=broker_id, detector=detector)
     state = rows.values_list("state", flat=True).first()

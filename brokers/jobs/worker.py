@@ -114,7 +114,7 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event, paced: threading
                 logger.warning("Job %s (%s) was taken over by another worker.", job_id, job.title)
                 return
             state = _STOPPED[stop.reason]
-        except (OperationalError, InterfaceError):
+        except OperationalError, InterfaceError:
             raise
         except JobFailedError as error:
             state, running.detail = JobState.FAILED, str(error)

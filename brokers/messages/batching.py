@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 # A job holds a few batches at a time: those that it has read, is sending and is storing.
 BATCH_BYTES: Final = 8 << 20
 
-T = TypeVar("T")
 
-
-def split_into_batches(
+def split_into_batches[T](
     messages: Iterable[T], get_size: Callable[[T], int], max_count: int, max_bytes: int = BATCH_BYTES
 ) -> Iterator[list[T]]:
     """Yield the messages in order. One that is larger than `max_bytes` gets its own batch."""

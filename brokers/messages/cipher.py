@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import zstandard
@@ -16,8 +16,6 @@ from django.conf import settings
 from brokers.registry.credentials import get_fernet
 
 _NONCE_SIZE: Final = 12
-
-T = TypeVar("T")
 
 
 def create_sealed_key() -> bytes:
@@ -34,7 +32,7 @@ def seal(cipher: AESGCM, value: object) -> bytes:
     return nonce + cipher.encrypt(nonce, zstandard.compress(msgspec.msgpack.encode(value), 1), None)
 
 
-def unseal(cipher: AESGCM, sealed: bytes | memoryview, kind: type[T]) -> T:
+def unseal[T](cipher: AESGCM, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Reverse `seal`. Raises InvalidTag if the data is damaged."""
     return msgspec.msgpack.decode(zstandard.decompress(_decrypt(cipher, sealed)), type=kind)
 

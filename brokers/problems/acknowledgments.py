@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from django.db import transaction
 
@@ -16,7 +16,6 @@ from brokers.problems.problem import Problem, ProblemStatus
 from brokers.problems.queue_incidents import RELATED_MS, is_aftermath, is_loss
 from brokers.registry.slots import BATCH
 
-_T = TypeVar("_T")
 # Loss is clearly worse at this multiple of what was acknowledged.
 _WORSE_FACTOR = 2
 
@@ -165,5 +164,5 @@ def _set_in_place(problem: Problem, given: Acknowledgment | None) -> None:
         problem.stored = problem.stored._replace(acknowledged_severity=problem.severity.value if given else "")
 
 
-def _split_into_batches(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
+def _split_into_batches[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
     return (items[first : first + BATCH] for first in range(0, len(items), BATCH))

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum
-from typing import TypeVar
 
 from brokers.jobs.periodic.parts import run_part
-
-T = TypeVar("T")
-D = TypeVar("D")
 
 
 class OptionalText(StrEnum):
@@ -26,6 +22,6 @@ class OptionalText(StrEnum):
     OWNERS = "Owner and runbook in notifications"
     EXCEPTIONS = "Exception text in notifications"
 
-    def build(self, broker_id: int, function: Callable[[], T], *, default: D) -> T | D:
+    def build[D, T](self, broker_id: int, function: Callable[[], T], *, default: D) -> T | D:
         """Return the result of `function`, or `default` if it raises or is hanging."""
         return run_part(self.value, broker_id, function, default=default)

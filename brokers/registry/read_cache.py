@@ -12,7 +12,6 @@ import math
 import threading
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field, replace
-from typing import Generic, TypeVar
 from weakref import WeakValueDictionary
 
 from django.db import connections
@@ -22,11 +21,9 @@ from brokers.core.by_broker import BrokerCache
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
-V = TypeVar("V")
-
 
 @dataclass(frozen=True)
-class Entry(Generic[V]):
+class Entry[V]:
     """A cached value, with the start and end times of the request that fetched it.
 
     `outdated` is true if the entry was invalidated because something changed on the broker.
@@ -48,11 +45,11 @@ class Entry(Generic[V]):
         return abs(clock.now_ms() - self.ended_ms) / 1000
 
 
-MaxAge = Callable[[Entry[V]], float]
+type MaxAge[V] = Callable[[Entry[V]], float]
 
 
 @dataclass
-class _BrokerEntries(Generic[V]):
+class _BrokerEntries[V]:
     # Keyed by (broker revision, key). Locks and threads are listed only while they are in use.
     entries: dict[Hashable, Entry[V]] = field(default_factory=dict)
     locks: WeakValueDictionary[Hashable, threading.Lock] = field(default_factory=WeakValueDictionary)
@@ -60,7 +57,7 @@ class _BrokerEntries(Generic[V]):
 
 
 @dataclass(kw_only=True)
-class ReadCache(Generic[V]):
+class ReadCache[V]:
     """A cache for data fetched from brokers. Only one fetch runs at a time for each broker and key.
 
     An entry is fetched again once it is older than `fresh_s`, and evicted once it is older than `keep_s`. If the cache
@@ -157,5 +154,5 @@ class ReadCache(Generic[V]):
                 del cache.entries[key]
 
 
-def _get_if_fresh(entry: Entry[V] | None, fresh_s: MaxAge[V]) -> Entry[V] | None:
+def _get_if_fresh[V](entry: Entry[V] | None, fresh_s: MaxAge[V]) -> Entry[V] | None:
     return entry if entry and not entry.outdated and entry.age_seconds <= fresh_s(entry) else None

@@ -316,6 +316,6 @@ def _is_blank_or_valid_private_key(pem: str) -> bool:
         return True
     try:
         load_pem_private_key(pem.encode(), password=None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
     return True

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from brokers.jobs.periodic.parts import PartRun
 from brokers.metrics.series.early_depths import merge_early_depths
@@ -89,10 +89,7 @@ class BrokerFacts:
         return " ".join(part for part in (self.reason_detail, self.remedy) if part)
 
 
-F = TypeVar("F", bound=BrokerFacts)
-
-
-def load_broker_facts(
+def load_broker_facts[F: BrokerFacts](
     shape: type[F], broker: Broker, now_ms: int, reword: Callable[[BrokerState], BrokerState] = lambda state: state
 ) -> F:
     """Return a broker's state. Load the broker with `select_related("poll_state")` to save a query."""
@@ -123,7 +120,7 @@ def _decode_capabilities(broker: Broker) -> CachedCapabilities | None:
     return decode_capabilities(poll.capabilities) if poll else None
 
 
-def _read_poll_state(shape: type[F], broker: Broker, state: BrokerState) -> F:
+def _read_poll_state[F: BrokerFacts](shape: type[F], broker: Broker, state: BrokerState) -> F:
     poll = getattr(broker, "poll_state", None)
     return shape(
         id=broker.id,
@@ -144,7 +141,7 @@ def _read_poll_state(shape: type[F], broker: Broker, state: BrokerState) -> F:
     )
 
 
-def _add_snapshot(bare: F, broker: Broker, now_ms: int) -> F:
+def _add_snapshot[F: BrokerFacts](bare: F, broker: Broker, now_ms: int) -> F:
     snapshot = get_latest_snapshot(broker.id)
     if snapshot is None:
         return bare

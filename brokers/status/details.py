@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -17,7 +16,6 @@ from brokers.registry.details import DOWN, decode_queue_detail
 from brokers.registry.slots import KnownObject
 from brokers.status.queue_capacity import LengthLimit, get_length_limit
 
-T = TypeVar("T")
 _ADDRESS = re.compile(r"@(\d+(\.\d+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)\Z")
 
 
@@ -83,7 +81,7 @@ def describe_application(name: str) -> str:
     return f"user {_ADDRESS.sub('', name)}" if _ADDRESS.search(name) else name
 
 
-def decode_object_detail(raw: bytes, kind: type[T]) -> T:
+def decode_object_detail[T](raw: bytes, kind: type[T]) -> T:
     """Decode an object's stored details. Return an empty instance of `kind` if they are unreadable."""
     try:
         return msgspec.json.decode(raw or b"{}", type=kind)

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import TypeVar
 
 import msgspec
 
@@ -20,8 +19,6 @@ from brokers.rabbitmq.policies.limits import PolicyEdit
 from brokers.rabbitmq.policies.policy import find_matching_policy
 from brokers.rabbitmq.routing.keys import Key, StepBudget, build_literal_routing_key
 from brokers.topology.reading import Topology
-
-Target = TypeVar("Target", Queue, Exchange)
 
 
 def apply_policy_edits(topology: Topology, edits: Sequence[PolicyEdit]) -> Topology:
@@ -37,7 +34,7 @@ def apply_policy_edits(topology: Topology, edits: Sequence[PolicyEdit]) -> Topol
     }
     new = [policies[name] for name in edited if name in policies]
 
-    def reassign(target: Target) -> Target:
+    def reassign[Target: (Queue, Exchange)](target: Target) -> Target:
         kind, queue_type = ("queue", target.type) if isinstance(target, Queue) else ("exchange", None)
 
         def matches(policy: Policy) -> bool:

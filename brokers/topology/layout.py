@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from brokers.topology.basic_layout import lay_out_components
-
-N = TypeVar("N")
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,14 +17,14 @@ class Position:
 
 
 @dataclass(frozen=True, slots=True)
-class Layout(Generic[N]):
+class Layout[N]:
     """The positions of a graph's nodes. `paths` holds the waypoints of edges that span several columns."""
 
     places: Mapping[N, Position]
     paths: Mapping[tuple[N, N], tuple[Position, ...]]
 
 
-def lay_out_graph(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]:
+def lay_out_graph[N](nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]:
     """Arrange a graph's nodes in columns, so that edges point from left to right except in cycles."""
     links = [(source, target) for source, target in edges if source != target]
     linked = dict.fromkeys(end for edge in links for end in edge)

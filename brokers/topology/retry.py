@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from brokers.core.clock import DAY_MS
 from brokers.rabbitmq.dead_letters.routes import Reason
@@ -43,7 +43,7 @@ MOST_STEPS: Final = 10
 _DLX, _KEY = "dead-letter-exchange", "dead-letter-routing-key"
 _SINCE, _LAST_DEATH_SINCE, _DELAYED_SINCE = (3, 10), (4, 0), (4, 3)
 # (source exchange, destination type, destination name, routing key, arguments)
-_Binding: TypeAlias = tuple[str, str, str, str, dict[str, Any]]
+type _Binding = tuple[str, str, str, str, dict[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -379,7 +379,7 @@ def _sanitize_text(text: str, max_length: int) -> str:
 def _get_system_username() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # a container user may have no name
+    except KeyError, OSError:  # a container user may have no name
         return "somebody"
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
-Fields: TypeAlias = dict[str, Any]
+type Fields = dict[str, Any]
 
 
 def diff_fields(

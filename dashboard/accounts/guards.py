@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import wraps
-from typing import Concatenate, ParamSpec
+from typing import Concatenate
 
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest
@@ -17,8 +17,6 @@ from django.http.response import HttpResponseBase
 from brokers.access.models import Plan
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role, get_request_rights
-
-P = ParamSpec("P")
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +142,7 @@ def _describe_current_role(rights: Rights, broker: Broker | None, vhost: str) ->
     return f"Your role is {has.value}." if has else "You don't have this role."
 
 
-def require_global_admin(
+def require_global_admin[**P](
     view: Callable[Concatenate[HttpRequest, P], HttpResponseBase],
 ) -> Callable[Concatenate[HttpRequest, P], HttpResponseBase]:
     """Restrict a view to administrators of all brokers. Other users get a 403 response."""

@@ -53,7 +53,7 @@ def _exchange(destination: Destination, context: ssl.SSLContext | None, frames: 
                 if _is_closed_within(connection, wait_s):
                     raise DeliveryError(_describe_refusal(destination))
             _close_and_wait(connection)
-    except (TimeoutError, ssl.SSLCertVerificationError):
+    except TimeoutError, ssl.SSLCertVerificationError:
         raise
     except OSError as error:
         raise DeliveryError(_describe_refusal(destination, getattr(error, "reason", None) or "")) from error

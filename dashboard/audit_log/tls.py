@@ -18,12 +18,12 @@ def build_forwarding_tls_context() -> ssl.SSLContext:
     ca, certificate, key = map(_read_file, (CA_FILE, CERT_FILE, KEY_FILE))
     try:
         context = create_verifying_tls_context(ca)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise DeliveryError(f"{CA_FILE} must contain a CA certificate in PEM format.") from None
     try:
         if certificate or key:
             load_client_certificate(context, certificate, key)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise DeliveryError(
             f"{CERT_FILE} and {KEY_FILE} must contain a certificate and its unencrypted key in PEM format."
         ) from None

@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, TypeVar
 
 from brokers.core import clock
 from brokers.rabbitmq.errors import BrokerError
@@ -43,9 +42,6 @@ class FetchResult:
     kept_s: float = KEPT_S
 
 
-R = TypeVar("R", bound=FetchResult)
-
-
 def compute_cache_ttl_seconds(objects: int, budget_percent: float) -> float:
     """Return how many seconds to cache a list of `objects` items that was fetched from a broker.
 
@@ -55,7 +51,7 @@ def compute_cache_ttl_seconds(objects: int, budget_percent: float) -> float:
     return max(KEPT_S, objects * _COST_S * 100 / budget_percent)
 
 
-class OnDemandReader(Generic[R]):
+class OnDemandReader[R: FetchResult]:
     """Fetches one type of data from each broker in a background thread, and caches it.
 
     The `read` function does the fetching, and may raise BrokerError.

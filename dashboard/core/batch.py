@@ -12,12 +12,10 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from brokers.core import clock
 from brokers.core.versions import CacheCheck
-
-T = TypeVar("T")
 
 # With at least this many views, one read per broker is cheaper than one read per view.
 LARGE = 8
@@ -77,7 +75,7 @@ def share_results_within_request() -> Iterator[None]:
         yield
 
 
-def run_query_once_per_batch(key: Hashable, read: Callable[[], T]) -> T:
+def run_query_once_per_batch[T](key: Hashable, read: Callable[[], T]) -> T:
     """Return the result of `read()`, calling it only once for all pages in a batch of live updates.
 
     The result is cached under `key`, and is shared only between users with the same permissions and time zone. Callers
@@ -116,7 +114,7 @@ def can_share_results_with_many_pages() -> bool:
     return (active := _active.get()) is not None and active[0].sizes[active[1]] >= LARGE
 
 
-def run_query_or_reuse_stale_result(key: Hashable, read: Callable[[], T]) -> T:
+def run_query_or_reuse_stale_result[T](key: Hashable, read: Callable[[], T]) -> T:
     """Run the slow query `read`, or return its previous result if many live pages are being updated at once.
 
     If the previous result is returned, the query runs later to refresh it.

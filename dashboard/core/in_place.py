@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from hashlib import sha256
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 from django.conf import settings
 from django.contrib.messages import get_messages
@@ -16,8 +16,6 @@ from django.utils import timezone
 
 from dashboard.core.responses import sanitize_local_path
 from dashboard.core.version import get_version
-
-View = TypeVar("View", bound=Callable[..., HttpResponseBase])
 
 # Sent with a dialog's requests: the URL of the page behind the dialog.
 DIALOG_HEADER: Final = "Warren-Dialog"
@@ -69,7 +67,7 @@ def page_context(request: HttpRequest) -> dict[str, object]:
     return {"page_context": lambda: compute_page_context(request)}
 
 
-def allow_prefetch(view: View) -> View:
+def allow_prefetch[View: Callable[..., HttpResponseBase]](view: View) -> View:
     """Let browsers request a page before the click. The view must not read messages or write an audit entry."""
     view.allows_prefetch = True  # type: ignore[attr-defined]
     return view

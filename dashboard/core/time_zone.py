@@ -25,5 +25,5 @@ def parse_time_zone(name: str) -> zoneinfo.ZoneInfo:
     """Return the IANA time zone with this name, or UTC if the name is invalid."""
     try:
         return zoneinfo.ZoneInfo(name) if name else zoneinfo.ZoneInfo("UTC")
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         return zoneinfo.ZoneInfo("UTC")

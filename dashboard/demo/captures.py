@@ -125,7 +125,7 @@ def _republish_failed_message(channel: BlockingChannel, chance: random.Random, b
     try:
         order = json.loads(body)
         message, region = text.format_map(order), order["region"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         # Visitors can publish anything to the queue.
         exception, message, region = "com.fasterxml.jackson.core.JsonParseException", "Unexpected input", "eu"
     headers = {

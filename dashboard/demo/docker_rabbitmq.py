@@ -73,7 +73,7 @@ def prepare_container(folder: Path, report: Callable[[str], object]) -> LocalBro
 def _load_reusable_broker(folder: Path) -> LocalBroker | None:
     try:
         broker, started = load_broker(folder), (folder / _STARTED_FILE).read_text()
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
     return broker if started == _digest_settings(broker) and all(map(is_port_free, _map_ports(broker))) else None
 

@@ -199,7 +199,7 @@ class LocalRabbitMQ:
     def _load_saved_broker(self, version: str) -> LocalBroker | None:
         try:
             stored = load_broker(self.folder)
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return None
         if stored.version != version:
             # Another RabbitMQ version can't use this node's data.
@@ -345,7 +345,7 @@ def is_broker_responding(broker: LocalBroker, *, has_prometheus: bool = True) ->
             connection.close()
             if status != http.client.OK:
                 return False
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     return True
 

@@ -77,7 +77,7 @@ def process_payouts(connection: pika.BlockingConnection, _chance: random.Random,
             failure = {"x-exception-type": type(error).__name__, "x-exception-message": str(error), _ATTEMPT: 1}
             properties.headers = {**headers, **failure}
             channel.basic_publish(EXCHANGE, KEY, body, properties)
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             # A user edited or published a message that is not a payout.
             channel.basic_reject(tag, requeue=False)
             continue

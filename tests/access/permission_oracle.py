@@ -133,7 +133,7 @@ class PermissionOracle:
             _ACTS[question.operation](channel, question)
         except ChannelClosedByBroker as error:
             return error.reply_code != 403
-        except (ProbableAccessDeniedError, ConnectionClosedByBroker, AMQPError):
+        except ProbableAccessDeniedError, ConnectionClosedByBroker, AMQPError:
             self._connections.pop(question.user, None)
             raise
         if channel.is_open:

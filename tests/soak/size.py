@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import os
-from typing import TypeVar
 
 import pytest
-
-T = TypeVar("T")
 
 _SIZE = os.environ.get("WARREN_TEST_SOAK", "")
 if _SIZE not in {"", "full"}:
@@ -15,7 +12,7 @@ if _SIZE not in {"", "full"}:
 IS_FULL = _SIZE == "full"
 
 
-def choose_size(default: T, *, full: T) -> T:
+def choose_size[T](default: T, *, full: T) -> T:
     return full if IS_FULL else default
 
 

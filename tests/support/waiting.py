@@ -5,9 +5,6 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # A long timeout delays only a failing test, so the default already allows for a slow or busy machine.
 _TIMEOUT_SCALE = float(os.environ.get("WARREN_TEST_TIMEOUT_SCALE") or 3)
@@ -18,7 +15,7 @@ def scale_timeout(seconds: float) -> float:
     return seconds * _TIMEOUT_SCALE
 
 
-def wait_until(ask: Callable[[], T], seconds: float, what: str, log: Callable[[], str] = str) -> T:
+def wait_until[T](ask: Callable[[], T], seconds: float, what: str, log: Callable[[], str] = str) -> T:
     """Call `ask` until it returns a truthy value, and return that value.
 
     After the scaled timeout, raises AssertionError with `what` and the log.

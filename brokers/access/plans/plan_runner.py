@@ -307,7 +307,7 @@ class _PlanRunner:
             try:
                 self._record_changes_made_before_plan()
                 self._run_step(row)
-            except (UnreachableError, ServerSideError):
+            except UnreachableError, ServerSideError:
                 self.was_away = True
                 if clock.monotonic() > ends:
                     raise

@@ -87,7 +87,7 @@ def run_listener(broker_id: int, lease: Lease, stop: threading.Event) -> None:
         nodes = BrokerObject.objects.filter(broker_id=broker_id, kind="node", gone_ms=None).count()
         lossless = isinstance(error, UnreachableError) and nodes <= 1
         _record_failure(broker_id, lease, f"{error.detail} {error.remedy}", lossless=lossless)
-    except (DatabaseError, InterfaceError):
+    except DatabaseError, InterfaceError:
         raise
     except Exception as error:
         logger.exception("Broker %s: the usage listener failed", broker_id)

@@ -38,7 +38,7 @@ def load_evaluation_state(watch: Watch) -> dict[tuple[int, int], ActiveAlerts]:
     """Return a broker's evaluation state, rebuilding it from open alerts if it is corrupt."""
     try:
         return memory.decode_evaluation_state(bytes(watch.memory))
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         return _rebuild_state_from_alerts(watch)
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,7 +22,6 @@ from brokers.metrics.series.rates import LATE_POLL_MS
 
 Slots = NDArray[np.uint32]
 Times = NDArray[np.int64]
-_T = TypeVar("_T", bound=np.generic)
 
 # The slowest metrics are polled every five minutes and can be a minute late.
 COUNTS_MOST_MS = 360_000
@@ -198,7 +196,7 @@ def _is_among(slots: Slots, others: Slots) -> Flags:
     return np.isin(slots, others) if len(others) else np.zeros(len(slots), np.bool_)
 
 
-def look_up_values_by_id(chosen: Slots, slots: Slots, values: NDArray[_T], missing: object) -> NDArray[_T]:
+def look_up_values_by_id[T: np.generic](chosen: Slots, slots: Slots, values: NDArray[T], missing: object) -> NDArray[T]:
     """Return the value for each object ID in `chosen`, or `missing` if the ID is not found.
 
     `slots` and `values` are parallel arrays of IDs and their values. Both `chosen` and `slots` must be sorted.

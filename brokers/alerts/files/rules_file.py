@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
 
 import yaml
 from pydantic import ValidationError
@@ -30,9 +30,6 @@ class Document(Protocol):
     @classmethod
     def model_validate(cls, obj: Any) -> Self:
         """Validate the fields and return an entry. Raises ValidationError."""
-
-
-D = TypeVar("D", bound=Document)
 
 
 class RulesFileError(Exception):
@@ -75,7 +72,7 @@ def read_rules(data: bytes) -> list[RuleDocument]:
     return read_documents(data, RuleDocument, "rule", example="Order lag")
 
 
-def read_documents(data: bytes, schema: type[D], noun: str, *, example: str) -> list[D]:
+def read_documents[D: Document](data: bytes, schema: type[D], noun: str, *, example: str) -> list[D]:
     """Parse and validate the entries of a YAML file.
 
     `noun` is what error messages call an entry, such as "rule". `example` is a sample entry name for those messages.
@@ -116,7 +113,9 @@ def report_yaml_errors(text: str, *, allows_aliases: bool = False) -> Iterator[N
         raise RulesFileError(["The file is nested too deeply."]) from None
 
 
-def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], noun: str, example: str) -> list[D]:
+def _validate_entries[D: Document](
+    text: str, nodes: Iterable[yaml.Node], schema: type[D], noun: str, example: str
+) -> list[D]:
     by_name: dict[str, D] = {}
     problems: list[str] = []
     loader = _Loader(text)
@@ -132,7 +131,7 @@ def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], no
             problems.append(f"Line {line}: {locate_yaml_error(text, error)[1]}.")
         except ValidationError as error:
             problems += _describe_entry_errors(node, error)
-        except (ValueError, OverflowError):  # an invalid date, such as 2024-13-45
+        except ValueError, OverflowError:  # an invalid date, such as 2024-13-45
             problems.append(f"Line {line}: Invalid date or number. Put quotes around text.")
         else:
             if document.name in by_name:
@@ -198,7 +197,7 @@ def dump_documents(documents: list[dict[str, Any]]) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class FileDifference(Generic[D]):
+class FileDifference[D: Document]:
     """The changes that importing a YAML file of rules or teams would make.
 
     Each item in `changed` has the form `(entry, {field: (old, new)})`.
@@ -228,7 +227,7 @@ def diff_rules(documents: Iterable[RuleDocument], stored: Iterable[Rule]) -> Dif
     )
 
 
-def compare_documents(
+def compare_documents[D: Document](
     documents: Iterable[D], stored: Mapping[str, dict[str, Any]], fields_of: Callable[[D], dict[str, Any]]
 ) -> FileDifference[D]:
     """Compare a file's entries with the stored entries, matching them by name."""

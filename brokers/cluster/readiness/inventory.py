@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from brokers.rabbitmq.connections.clients import format_protocol
 from brokers.rabbitmq.errors import ResponseError
@@ -17,8 +16,6 @@ from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.management.decoding import decode_list
 from brokers.rabbitmq.management.structs import ApiStruct, Binding, Consumer, Exchange, FeatureFlag, Node, Policy, Queue
 from brokers.rabbitmq.versions import parse_major_minor_version, parse_version_or_newest
-
-S = TypeVar("S", bound=ApiStruct)
 
 _CONNECTION_COLUMNS = (
     "name,user_provided_name,vhost,user,peer_host,protocol,frame_max,"
@@ -91,7 +88,7 @@ def read_inventory(api: Management, management: Management) -> Inventory:
         return Inventory(version="")
     inventory = Inventory(version=overview.rabbitmq_version or "", erlang=overview.erlang_version or "")
 
-    def fetch_list_or_record_failure(subject: str, fetch: Callable[[], list[S]]) -> list[S]:
+    def fetch_list_or_record_failure[S: ApiStruct](subject: str, fetch: Callable[[], list[S]]) -> list[S]:
         try:
             return fetch()
         except ResponseError as error:
@@ -136,7 +133,7 @@ def read_inventory(api: Management, management: Management) -> Inventory:
     return inventory
 
 
-def _fetch_list(api: Management, path: str, columns: str, shape: type[S]) -> list[S]:
+def _fetch_list[S: ApiStruct](api: Management, path: str, columns: str, shape: type[S]) -> list[S]:
     answer = api.get([path], {"columns": columns})
     if answer.status != 200:
         raise response_errors.build_status_error(answer, api.endpoint, missing_tag="monitoring")

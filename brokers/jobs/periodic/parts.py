@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TypeVar
 
 from django.db import InterfaceError, OperationalError
 
@@ -19,8 +18,6 @@ from brokers.rabbitmq.errors import BrokerError
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
-D = TypeVar("D")
 
 # On a busy machine, a late result is better than none. After this long, the run's other data is too old to act on.
 _STALE_S = 60
@@ -32,7 +29,7 @@ class _Superseded(BaseException):
     """Ends a run that resumed after a hang. It isn't an Exception, so that the task's own handlers let it pass."""
 
 
-def run_part(
+def run_part[T, D](
     name: str,
     broker_id: int,
     function: Callable[[], T],
@@ -73,7 +70,7 @@ class PartRun:
         self._broker_id = broker_id
         self.failed = frozenset(failed)
 
-    def call(self, name: str, function: Callable[[], T], *, default: D) -> T | D:
+    def call[D, T](self, name: str, function: Callable[[], T], *, default: D) -> T | D:
         """Return the result of `function`, or `default` if it raises or is hanging."""
         results: list[T] = run_part(str(name), self._broker_id, lambda: [function()], default=[])
         if results:
@@ -81,7 +78,7 @@ class PartRun:
         self.failed |= {str(name)}
         return default
 
-    def collect(self, name: str, function: Callable[[], Iterable[T]]) -> list[T]:
+    def collect[T](self, name: str, function: Callable[[], Iterable[T]]) -> list[T]:
         """Return the results of `function` as a list, which is empty if it raises or is hanging."""
         return self.call(name, lambda: list(function()), default=[])
 
@@ -129,7 +126,7 @@ def describe_error(error: Exception) -> str:
     return f"{type(error).__name__}{place}."
 
 
-def _run_call(call: Call, function: Callable[[], T], default: D, *, lease: bool) -> T | D:
+def _run_call[T, D](call: Call, function: Callable[[], T], default: D, *, lease: bool) -> T | D:
     result: T | D = default
     try:
         if lease:

@@ -176,7 +176,7 @@ class _CollectedQueues:
             return np.nan
         try:
             message = read_content(oldest)
-        except (ArchiveUnreadableError, MessageGoneError):
+        except ArchiveUnreadableError, MessageGoneError:
             return np.nan
         failed_s = read_failure_time(message.properties, message.body)
         return np.nan if failed_s is None else self._snapshot.at_ms / 1000 - failed_s

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from django.utils.functional import cached_property
 
@@ -58,8 +58,6 @@ _SOURCE_QUEUE: Final = b"x-first-death-queue"
 _HINT_HEADERS: Final = frozenset((*_TYPE_HEADERS, _SOURCE_QUEUE))
 # An export's batch ends at either limit.
 _BATCH_MESSAGES, _BATCH_S = 500, 1.0
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +122,7 @@ def load_content_reader(queue: str = "") -> ContentReader:
     return ContentReader(load_settings(), queue)
 
 
-def iter_with_reader(messages: Iterable[T], reader: ContentReader) -> Iterator[tuple[T, ContentReader]]:
+def iter_with_reader[T](messages: Iterable[T], reader: ContentReader) -> Iterator[tuple[T, ContentReader]]:
     """Pair each message with a reader that is reloaded for each batch, so that a new masking rule applies."""
     left, ends_at = 0, 0.0
     for message in messages:

@@ -103,7 +103,7 @@ class _Cursor:
                 return _DECODER.raw_decode(self._buffer, self._position)[1]
             except json.JSONDecodeError as error:
                 is_cut_off = error.msg.startswith("Unterminated") or error.pos + _LONGEST_TOKEN > len(self._buffer)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 is_cut_off = False
             if not is_cut_off or not self._read_more():
                 return len(self._buffer)

@@ -78,7 +78,7 @@ def read_stream(
 
 def _consume_stream(
     channel: Channel, stream: bytes, start: Start, window: int
-) -> Generator[tuple[int | None, Delivery], None, None]:
+) -> Generator[tuple[int | None, Delivery]]:
     """Yield (offset, message) pairs until the stream stops delivering."""
     unread = DeliveryBuffer()
     channel.on_delivery = unread.append

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -39,8 +39,6 @@ from brokers.registry.connections import get_http_clients, get_management_user_c
 from brokers.registry.details import NodeDetail, QueueDetail, decode_queue_detail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.topology.reading import fetch_topology
-
-T = TypeVar("T")
 
 _WRITERS = frozenset({"policymaker", "administrator"})
 
@@ -202,7 +200,7 @@ def fetch_management_user_tags(broker: Broker) -> frozenset[str]:
     try:
         # With a certificate, another user publishes, and its tags are unknown.
         return management.whoami().tag_set - ({"impersonator"} if broker.amqp_external else set())
-    except (ForbiddenError, UnauthorizedError):
+    except ForbiddenError, UnauthorizedError:
         return frozenset()  # a user with no tags can't call /api/whoami
 
 
@@ -231,12 +229,12 @@ def _get_api_as_monitoring_user(broker: Broker) -> Management:
     return Management(get_management_user_client(broker).endpoint, client=get_http_clients(broker).patient)
 
 
-def fetch_as_either_user(broker: Broker, fetch: Callable[[Management], T]) -> tuple[Management, T]:
+def fetch_as_either_user[T](broker: Broker, fetch: Callable[[Management], T]) -> tuple[Management, T]:
     """Return the API client that may make a request, and the result. The monitoring user is tried first."""
     management = _get_api_as_monitoring_user(broker)
     try:
         return management, fetch(management)
-    except (ForbiddenError, NoVhostPermissionsError, UnauthorizedError):
+    except ForbiddenError, NoVhostPermissionsError, UnauthorizedError:
         management = get_api_as_management_user(broker)
         return management, fetch(management)
 

@@ -223,7 +223,7 @@ def fetch_nodes(broker: Broker) -> list[Node]:
     clients = get_http_clients(broker)
     try:
         return Management(clients.endpoint, client=clients.management).list_nodes()
-    except (ForbiddenError, UnauthorizedError):
+    except ForbiddenError, UnauthorizedError:
         if clients.acting is clients.patient:
             raise
         return Management(clients.acting.endpoint, client=clients.acting).list_nodes()

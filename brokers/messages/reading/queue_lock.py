@@ -111,7 +111,7 @@ class QueueLock:
             self.renew(interruptions=self._row.interruptions)
         try:
             yield
-        except (ForbiddenError, NotFoundError, ChannelClosedError):
+        except ForbiddenError, NotFoundError, ChannelClosedError:
             self.end_read()
             raise
 

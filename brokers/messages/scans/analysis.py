@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -38,8 +38,6 @@ from brokers.messages.scans.values import Fields, decode_column, iter_fields, wr
 from brokers.messages.scans.variants import VariantFinder, list_variant_keys
 
 ANALYZED_COLUMNS: Final = ["group", "failed_s", "route", "token", "replays", "is_cut", "content"]
-
-K = TypeVar("K", bound=Hashable)
 
 
 def analyze_scan(scan: Scan, draft: Draft, running: RunningJob) -> None:
@@ -202,10 +200,10 @@ def _count_growth(scan: Scan, draft: Draft) -> dict[str, int]:
     return dict(zip(draft.index.group_keys, counts.tolist(), strict=False))
 
 
-def _number(values: Iterable[K]) -> dict[K, int]:
+def _number[K: Hashable](values: Iterable[K]) -> dict[K, int]:
     return {value: number for number, value in enumerate(values)}
 
 
-def _pick(values: Iterable[K], numbers: Iterable[int]) -> list[K]:
+def _pick[K: Hashable](values: Iterable[K], numbers: Iterable[int]) -> list[K]:
     listed = list(values)
     return [listed[number] for number in numbers]

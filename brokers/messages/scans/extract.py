@@ -93,7 +93,7 @@ def _extract_batch(reader: ContentReader, messages: Sequence[RawMessage]) -> lis
     keys = [content.group_key for content in contents]
     routes = [_build_routes(content) for content in contents]
     metadata = [_build_metadata(content, shown) for content, (_, shown) in zip(contents, routes, strict=True)]
-    texts = list(map(_build_search_text, contents, metadata))
+    texts = list(map(_build_search_text, contents, metadata, strict=True))
     bodies = [list(islice(content.iter_body_fields(), _MAX_VALUES + 1)) for content in contents]
     entries = []
     for at, message in enumerate(messages):

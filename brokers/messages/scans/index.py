@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import numpy as np
@@ -16,7 +16,6 @@ from brokers.messages.scans.archive_index.layout import ARCHIVE_RECORD, BlockRow
 from brokers.messages.scans.records import RECORD, Removal, Segment, iter_spans
 from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, iter_chunks, read_chunk
 
-K = TypeVar("K", bound=Hashable)
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.intp]
 
@@ -245,7 +244,7 @@ def _join_blocks(scan: Scan) -> ArchiveIndex:
     return index
 
 
-def _translate_numbers(column: NDArray[Any], values: Iterable[K], numbers: dict[K, int]) -> None:
+def _translate_numbers[K: Hashable](column: NDArray[Any], values: Iterable[K], numbers: dict[K, int]) -> None:
     """Make a column refer to `numbers`, which is extended as needed, instead of to positions in `values`."""
     column[:] = np.array([numbers.setdefault(value, len(numbers)) for value in values])[column]
 

@@ -149,7 +149,7 @@ def _stop_if_discarded(scan: Scan, running: RunningJob) -> Iterator[None]:
     """End the block if the scan is deleted, which a user or a purge can do at any time."""
     try:
         yield
-    except (store.ScanUnavailableError, IntegrityError):
+    except store.ScanUnavailableError, IntegrityError:
         if Scan.objects.filter(pk=scan.pk, expires_ms__gt=0).exists():
             raise
         running.detail = "The copies were discarded."

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -26,9 +26,6 @@ MAX_MESSAGES: Final = 1_000_000
 MAX_SCAN_BYTES: Final = 1 << 30
 MAX_TOTAL_BYTES: Final = 4 << 30
 _CHUNKS_PER_QUERY: Final = 20
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class ScanUnavailableError(MessagesError):
@@ -59,7 +56,7 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
         return self.size > len(self.raw.body)
 
 
-def retry_if_rescanned(function: Callable[P, T]) -> Callable[P, T]:
+def retry_if_rescanned[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function that loads scans and reads them, to call it again if one is updated in between."""
 
     @wraps(function)
@@ -113,7 +110,7 @@ def encrypt_value(scan: Scan, value: object) -> bytes:
     return seal(_get_cipher(scan), value)
 
 
-def decrypt_value(scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T:
+def decrypt_value[T](scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Decrypt and decode a value with the scan's key. Raises ScanUnavailableError."""
     return unseal(_get_cipher(scan), sealed, kind)
 
@@ -125,7 +122,7 @@ def write_chunk(scan: Scan, kind: ScanChunk.Kind, value: object, first: int = 1)
     return len(sealed)
 
 
-def read_chunk(scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int = 1) -> T:
+def read_chunk[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int = 1) -> T:
     """Load and decrypt one chunk of a scan's data. Raises ScanUnavailableError if the scan was deleted."""
     sealed = ScanChunk.objects.filter(scan=scan, kind=kind, first=first).values_list("sealed", flat=True).first()
     if sealed is None:
@@ -133,7 +130,7 @@ def read_chunk(scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int
     return decrypt_value(scan, sealed, value_type)
 
 
-def iter_chunks(scan: Scan, kind: ScanChunk.Kind, value_type: type[T], numbers: Sequence[int]) -> Iterator[T]:
+def iter_chunks[T](scan: Scan, kind: ScanChunk.Kind, value_type: type[T], numbers: Sequence[int]) -> Iterator[T]:
     """Yield one chunk of each of these segments. Raises ScanUnavailableError."""
     for start in range(0, len(numbers), _CHUNKS_PER_QUERY):
         batch = numbers[start : start + _CHUNKS_PER_QUERY]

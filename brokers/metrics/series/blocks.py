@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 import msgspec
 import numpy as np
@@ -25,9 +25,6 @@ from numpy.typing import NDArray
 from brokers.metrics.series import columns as coding
 from brokers.metrics.series.columns import UNREADABLE, CorruptBlockError, Floats, MatrixHeader
 from brokers.metrics.series.samples import TIME_FIELDS, SampleTimes
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 GROUP = 64
 MAGIC = b"WB1"
@@ -107,7 +104,7 @@ class StorageBlock(msgspec.Struct, frozen=True):
         row = self.read_samples_for_object(name, 0)
         return np.full(self.samples, row) if isinstance(row, float) else row
 
-    def _decode_column(
+    def _decode_column[**P, T](
         self, name: str, read: Callable[Concatenate[MatrixHeader, memoryview, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
         column, begin = self._places[name]

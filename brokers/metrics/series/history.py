@@ -6,7 +6,6 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -51,8 +50,6 @@ logger = logging.getLogger(__name__)
 # The maximum number of samples in memory across all metrics. Each takes five floats, and twice that during computation.
 _CELLS_AT_ONCE = 2_000_000
 _ATTEMPTS = 6
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,7 +343,7 @@ def _list_object_ids_with_data(
     return np.unique(np.concatenate(parts)) if parts else np.empty(0, dtype=np.uint32)
 
 
-def retry_read_if_history_compacted(read: Callable[[], T]) -> T:
+def retry_read_if_history_compacted[T](read: Callable[[], T]) -> T:
     """Call `read`, and retry if the history is compacted while it is being read.
 
     Reads run several queries outside a transaction, so compaction can occasionally replace rows between two queries.

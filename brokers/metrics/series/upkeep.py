@@ -43,7 +43,7 @@ def maintain_history(broker_id: int, *, seconds: float = 45.0) -> int:
                 break
             try:
                 step()
-            except (HistoryMovedError, WindowConflictError):
+            except HistoryMovedError, WindowConflictError:
                 # Another process is doing the same work. Later steps depend on this one, so leave them for the next
                 # call.
                 break

@@ -32,7 +32,7 @@ def get_ca_certificate_error(pem: str) -> str:
     try:
         if ssl.create_default_context(cadata=extract_pem_blocks(pem)).cert_store_stats()["x509"]:
             return ""
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         pass  # reported below
     return "Invalid PEM certificate. Paste the whole certificate, starting at -----BEGIN CERTIFICATE-----."
 

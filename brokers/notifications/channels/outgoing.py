@@ -153,7 +153,7 @@ def parse_retry_after(retry_after: str) -> int:
     """Convert a `Retry-After` header (seconds or a date) to a delay in milliseconds, or 0 if it is invalid."""
     try:
         seconds = Retry().parse_retry_after(retry_after)
-    except (InvalidHeader, ValueError, OverflowError):
+    except InvalidHeader, ValueError, OverflowError:
         return 0
     return int(min(max(seconds, 1.0), LONGEST_PAUSE_S) * 1000)
 

@@ -81,7 +81,7 @@ def decrypt_settings(channel: Channel, keys: Sequence[str] | None = None) -> Set
         return msgspec.json.decode(
             get_fernet(keys).decrypt(bytes(channel.sealed)), type=_get_channel_kind(channel).settings
         )
-    except (InvalidToken, msgspec.DecodeError):
+    except InvalidToken, msgspec.DecodeError:
         raise DeliveryError(
             f"The settings of channel {channel.name} were encrypted with a key that is no longer in the key list. "
             "Add the old key after the new one, or enter the settings again."

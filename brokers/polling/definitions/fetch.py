@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import TypeVar
 
 from brokers.core import clock
 from brokers.polling.definitions.clients import (
@@ -43,8 +42,6 @@ MOST_CHANNELS = 2_000
 _MAX_QUEUES_FOR_BINDINGS = 1_000
 # Maximum number of vhosts to check for access individually. Any others that appear inaccessible are assumed to be.
 _ASKED_VHOSTS = 20
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -174,7 +171,7 @@ class _DefinitionsFetcher:
     # Stop making requests, because the broker is unreachable or a limit was exceeded.
     ended: bool = False
 
-    def fetch_or_record_error(self, what: str, call: Callable[[], T]) -> T | None:
+    def fetch_or_record_error[T](self, what: str, call: Callable[[], T]) -> T | None:
         self.declared.unanswered.add(what)
         if self.ended:
             return None

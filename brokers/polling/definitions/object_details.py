@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import TypeVar
 
 import msgspec
 
@@ -46,9 +45,6 @@ from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temp
 
 # Deterministic encoding makes equal details byte-identical, so only real changes are written.
 _encoder = msgspec.json.Encoder(order="deterministic")
-
-
-V = TypeVar("V", Policy, Exchange, Binding)
 
 
 @dataclass(slots=True)
@@ -436,7 +432,7 @@ def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:
     )
 
 
-def _group_by_vhost(objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
+def _group_by_vhost[V: (Policy, Exchange, Binding)](objects: Iterable[V] | None) -> dict[str, tuple[V, ...]]:
     grouped: dict[str, list[V]] = {}
     for entry in objects or ():
         grouped.setdefault(entry.vhost, []).append(entry)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 from django.db import DatabaseError
@@ -45,7 +44,6 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject, ObjectIndex, ObjectName
 
 logger = logging.getLogger(__name__)
-T = TypeVar("T")
 
 # An unpaginated list is complete, but the broker may have cached it for this long.
 _CACHED_MS = 60_000
@@ -234,7 +232,7 @@ def _index_objects_by_name(directory: ObjectIndex) -> Mapping[Kind, Mapping[Obje
     }
 
 
-def _iter_batches(items: list[T]) -> Iterator[list[T]]:
+def _iter_batches[T](items: list[T]) -> Iterator[list[T]]:
     for first in range(0, len(items), slots.BATCH):
         yield items[first : first + slots.BATCH]
 

@@ -6,17 +6,15 @@ import threading
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from brokers.core import clock
 from brokers.polling.responses.costs import RequestCost
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 
-T = TypeVar("T")
-
 
 @dataclass(slots=True)
-class FetchJob(Generic[T]):
+class FetchJob[T]:
     """A series of requests to one endpoint, run in its own thread.
 
     A job that misses its deadline is not canceled. It keeps running until its requests time out.

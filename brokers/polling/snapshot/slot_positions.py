@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics.series.current import build_reorder_function
 
-T = TypeVar("T")
 Slots = NDArray[np.int64]
 Floats = NDArray[np.float64]
 
@@ -93,10 +92,10 @@ class IdArrayCache:
             if kept.unasked <= (_UNASKED if kept.asked_again else _UNASKED_YET)
         }
 
-    def _memoize_by_identity(self, what: str, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
+    def _memoize_by_identity[T](self, what: str, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
         return self._memoize((what, *map(id, arrays)), arrays, compute)
 
-    def _memoize(self, key: Hashable, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
+    def _memoize[T](self, key: Hashable, arrays: tuple[object, ...], compute: Callable[[], T]) -> T:
         kept = self._kept.get(key)
         if kept is None:
             kept = self._kept[key] = _CacheEntry(arrays, compute())

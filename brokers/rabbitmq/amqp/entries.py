@@ -40,7 +40,7 @@ def split_table(
                 remaining.append(data[entry:at])
             if name in copy:
                 copied.append(data[entry:at])
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         at = end + 1
     if at != end:
         raise _build_malformed_table_error(data[start:end])
@@ -63,7 +63,7 @@ def get_raw_values(data: bytes, start: int, end: int, names: Container[bytes]) -
             at += _STEPS[data[at]] or 5 + _length(data, at + 1)[0]
             if name in names and name not in values:
                 values[name] = data[value:at]
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         at = end + 1
     if at != end:
         raise _build_malformed_table_error(data[start:end])
@@ -81,7 +81,7 @@ def list_raw_values(data: bytes, start: int, end: int) -> list[tuple[bytes, byte
             value = at
             at += _STEPS[data[at]] or 5 + _length(data, at + 1)[0]
             values.append((data[entry + 1 : value], data[value:at]))
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         at = end + 1
     if at != end:
         raise _build_malformed_table_error(data[start:end])

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -52,7 +52,7 @@ class Field(msgspec.Struct, frozen=True, gc=False):
 
 
 # Name-value pairs in wire order. Names can repeat.
-Table: TypeAlias = tuple[tuple[bytes, Field], ...]
+type Table = tuple[tuple[bytes, Field], ...]
 
 # The `struct` format for each numeric type code.
 _NUMBERS: Final = {

@@ -80,7 +80,7 @@ class FrameTransport:
         data = b"".join(self._out) if len(self._out) > 1 else self._out[0]
         try:
             sent = self._socket.send(data)
-        except (BlockingIOError, ssl.SSLWantWriteError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantWriteError, ssl.SSLWantReadError:
             sent = 0
         except OSError as error:
             self._read_available()  # the broker's close reason may still be readable
@@ -144,7 +144,7 @@ class FrameTransport:
         while True:
             try:
                 data = self._socket.recv(_READ)
-            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError:
                 return
             except (OSError, ValueError) as error:
                 self._mark_connection_lost(error)

@@ -125,7 +125,7 @@ class Session:
         self._send_performative(_OPEN, [name, f"vhost:{address.vhost}", _FRAME_MAX, *[None] * 6, properties])
         try:
             self._wait_for_performative(_OPEN)
-        except (ResponseError, ClosedError):
+        except ResponseError, ClosedError:
             # RabbitMQ can hang up without a reason if the vhost is missing or forbidden. AMQP 0-9-1 raises the reason.
             connect(address, name, self._timeout).close()
             raise

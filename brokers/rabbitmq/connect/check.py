@@ -10,7 +10,6 @@ import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import TypeVar
 
 from urllib3.exceptions import ConnectTimeoutError
 
@@ -41,8 +40,6 @@ from brokers.rabbitmq.prometheus.hosted_metrics import (
     get_shortest_scrape_interval_s,
 )
 from brokers.rabbitmq.prometheus.verification import PrometheusVerifier
-
-T = TypeVar("T")
 
 TOTAL_S = 18.0
 # The timeouts for one step and for one API call.
@@ -272,11 +269,11 @@ class _ConnectionTest:
     def list_ip_addresses(self) -> list[str]:
         return [str(address[0]) for _, address in self.addresses]
 
-    def call_api(self, call: Callable[[Management], T], endpoint: Endpoint | None = None) -> T:
+    def call_api[T](self, call: Callable[[Management], T], endpoint: Endpoint | None = None) -> T:
         """Make one management API call within the remaining time."""
         return call(self.build_management_client(endpoint))
 
-    def call_api_with_fallback(self, call: Callable[[Management], T], otherwise: T) -> T:
+    def call_api_with_fallback[T](self, call: Callable[[Management], T], otherwise: T) -> T:
         """Make one management API call, returning `otherwise` if it is forbidden or unsupported."""
         try:
             return self.call_api(call)

@@ -137,7 +137,7 @@ def _wait_for_tls_alert(secure: ssl.SSLSocket) -> None:
     secure.settimeout(_AFTERTHOUGHT_S)
     try:
         secure.recv(1)
-    except (TimeoutError, ConnectionError, ssl.SSLEOFError):
+    except TimeoutError, ConnectionError, ssl.SSLEOFError:
         return  # no alert, or the server closed the idle connection; later requests will show any problem
 
 
@@ -148,7 +148,7 @@ def _parse_certificate(der: bytes) -> Certificate | None:
         subject, issuer = _format_x509_name(certificate.subject), _format_x509_name(certificate.issuer)
         names = _list_subject_alt_names(certificate)
         starts, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    except (ValueError, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.UnsupportedGeneralNameType:
         return None
     fingerprint = certificate.fingerprint(SHA256()).hex(":").upper()
     return Certificate(subject, issuer, names, certificate.subject == certificate.issuer, starts, ends, fingerprint)

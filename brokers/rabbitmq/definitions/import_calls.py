@@ -59,5 +59,5 @@ def _parse_rejection_reason(answer: BrokerResponse, client: Client) -> str:
         return truncate_as_single_line(
             bytes(msgspec.json.decode(answer.body, type=_AmqpRefusal).reason[2]).decode(errors="replace")
         )
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return response_errors.extract_error_reason(answer, client.endpoint)

@@ -14,11 +14,11 @@ import ssl
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from brokers.core import clock
 
-Address: TypeAlias = tuple[socket.AddressFamily, tuple[Any, ...]]
+type Address = tuple[socket.AddressFamily, tuple[Any, ...]]
 
 
 # Cloud metadata addresses, which serve instance credentials. No server that Warren calls uses them.
@@ -143,7 +143,7 @@ def try_resolve_host(host: str) -> list[str]:
     """Return a host's IP addresses, or none if the lookup fails or is slow, as it often is behind a proxy."""
     try:
         return [str(address[0]) for _, address in resolve_host(host.rstrip("."), 0, 2.0)]
-    except (socket.gaierror, UnicodeError):
+    except socket.gaierror, UnicodeError:
         return []
 
 

@@ -111,7 +111,7 @@ def decode_jwt_claims(token: str) -> dict[str, Any]:
     """Return a JWT's claims without verifying them, or an empty dict if the token is not a JWT."""
     try:
         return _parse_json_object(urlsafe_b64decode(token.split(".")[1] + "=="))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return {}
 
 
@@ -146,13 +146,13 @@ def _build_token_error(
 def _parse_json_object(body: bytes) -> dict[str, Any]:
     try:
         return msgspec.json.decode(body, type=dict[str, Any])
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return {}
 
 
 def _parse_positive_number(value: Any) -> float | None:
     try:
         number = float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None
     return number if 0 < number < math.inf else None

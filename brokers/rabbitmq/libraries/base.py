@@ -168,7 +168,7 @@ def parse_json(data: bytes) -> Any:
     """Return a JSON value, or None if the data isn't JSON."""
     try:
         return msgspec.json.decode(data)
-    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+    except msgspec.MsgspecError, RecursionError, UnicodeDecodeError:
         return None
 
 

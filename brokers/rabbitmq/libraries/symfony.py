@@ -128,7 +128,7 @@ def _read_failure_time(message: Message) -> int | None:
         return parse_iso_time(envelope.failed_at + envelope.time_zone, dt.UTC)
     try:
         return parse_iso_time(envelope.failed_at, ZoneInfo(envelope.time_zone))
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return None
 
 

@@ -23,7 +23,7 @@ def parse_iso_time(text: str, default_zone: dt.tzinfo) -> int | None:
     try:
         time = dt.datetime.fromisoformat(text)
         seconds = int(time.replace(tzinfo=time.tzinfo or default_zone).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return seconds if 0 < seconds < _MILLISECONDS_FROM else None
 

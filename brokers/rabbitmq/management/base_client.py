@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Self, TypeVar
+from typing import Self
 
 from brokers.core import clock
 from brokers.rabbitmq.endpoint import Endpoint
@@ -20,8 +20,6 @@ from brokers.rabbitmq.management.structs import (
 )
 from brokers.rabbitmq.management.unique_objects import deduplicate_objects
 from brokers.rabbitmq.management.urls import build_api_url, validate_path_segments
-
-S = TypeVar("S", bound=ApiStruct)
 
 # Statuses of transient failures, and the delay before a retry.
 _MOMENTARY = frozenset({500, 502, 503})
@@ -150,7 +148,7 @@ class BaseManagement:
         remedy = describe_how_to_grant_vhost_access(self.endpoint, user, vhost)
         return NoVhostPermissionsError(vhost, user, self.endpoint.address, status=answer.status, remedy=remedy)
 
-    def _fetch_object(
+    def _fetch_object[S: ApiStruct](
         self,
         segments: list[str],
         shape: type[S],
@@ -164,7 +162,7 @@ class BaseManagement:
         with response_errors.translate_decode_errors(answer, self.endpoint):
             return decode_object(answer.body, shape)
 
-    def _fetch_list(
+    def _fetch_list[S: ApiStruct](
         self,
         segments: list[str],
         shape: type[S],

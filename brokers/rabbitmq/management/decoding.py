@@ -9,13 +9,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from brokers.rabbitmq.management.structs import ApiStruct
-
-S = TypeVar("S", bound=ApiStruct)
 
 # Very deeply nested JSON raises RecursionError.
 _FAULTS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -37,7 +35,7 @@ class MalformedError(Exception):
 _NUL = re.compile(rb"(?<!\\)((?:\\\\)*)\\u0000")
 
 
-def decode_list(body: bytes | msgspec.Raw, shape: type[S]) -> list[S]:
+def decode_list[S: ApiStruct](body: bytes | msgspec.Raw, shape: type[S]) -> list[S]:
     """Decode a JSON list of objects, skipping items that aren't objects. Raises MalformedError."""
     body = _replace_nul_characters(body)
     try:
@@ -48,7 +46,7 @@ def decode_list(body: bytes | msgspec.Raw, shape: type[S]) -> list[S]:
     return structs
 
 
-def decode_object(body: bytes | msgspec.Raw, shape: type[S]) -> S:
+def decode_object[S: ApiStruct](body: bytes | msgspec.Raw, shape: type[S]) -> S:
     """Decode one JSON object. Raises MalformedError."""
     body = _replace_nul_characters(body)
     try:
@@ -62,7 +60,7 @@ def decode_object(body: bytes | msgspec.Raw, shape: type[S]) -> S:
     return struct
 
 
-def _decode_leniently(raw: msgspec.Raw, shape: type[S]) -> S | None:
+def _decode_leniently[S: ApiStruct](raw: msgspec.Raw, shape: type[S]) -> S | None:
     """Decode an object, dropping fields that don't match their types. Return None if it isn't an object."""
     try:
         return msgspec.json.decode(raw, type=shape)

@@ -6,16 +6,12 @@ of the entries marked as down.
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 import msgspec
 
 from brokers.rabbitmq.management.structs import Exchange, Node, Queue, Vhost
 
-S = TypeVar("S", Exchange, Node, Queue, Vhost)
 
-
-def deduplicate_objects(entries: list[S]) -> list[S]:
+def deduplicate_objects[S: (Exchange, Node, Queue, Vhost)](entries: list[S]) -> list[S]:
     """Return the entries with only one entry for each combination of vhost and name.
 
     Among duplicates, the most complete entry is kept. If they are equally complete, the last one is kept.

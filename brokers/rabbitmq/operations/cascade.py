@@ -63,5 +63,5 @@ def find_cascading_deletions(read: Read, kind: str, record: Record) -> Cascade:
 def _fetch_topic_permissions(read: Read, vhost: str, exchanges: set[str]) -> list[Record] | None:
     try:
         return [row for row in read("vhosts", vhost, "topic-permissions") or () if row["exchange"] in exchanges]
-    except (ForbiddenError, UnauthorizedError):
+    except ForbiddenError, UnauthorizedError:
         return None

@@ -234,7 +234,7 @@ def _compile_with_pcre2(pattern: str) -> Any:
     """
     try:
         return pcre2.compile(f"(*LIMIT_MATCH={_STEPS})".encode() + pattern.encode(), jit=False)
-    except (pcre2.PatternError, pcre2.LibraryError):
+    except pcre2.PatternError, pcre2.LibraryError:
         return None
 
 

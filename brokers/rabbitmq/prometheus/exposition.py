@@ -10,7 +10,6 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,7 +18,7 @@ from brokers.core.nul_characters import replace_nul_characters
 from brokers.rabbitmq.prometheus import exposition_runs
 
 # One metric's raw label strings (the text between the braces) and values, in the same order.
-Samples: TypeAlias = tuple[list[bytes], NDArray[np.float64]]
+type Samples = tuple[list[bytes], NDArray[np.float64]]
 
 _LABEL = re.compile(rb'\s*([a-zA-Z_][a-zA-Z0-9_]*)\s*=\s*"((?:[^"\\]|\\.)*)"\s*(?:,|\Z)', re.DOTALL)
 _ESCAPE = re.compile(rb'\\([\\n"])')

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -28,8 +28,6 @@ from brokers.rabbitmq.http.session import Limits
 from brokers.rabbitmq.identity import Identity
 from brokers.rabbitmq.management.client import Management
 from brokers.rabbitmq.prometheus.client import ENTER_OWN_URL, Prometheus
-
-T = TypeVar("T")
 
 # Behind a load balancer, a request may be counted by another node, so a counter that stands still is read again.
 _ROUNDS: Final = 3
@@ -131,7 +129,7 @@ class PrometheusVerifier:
             return Verdict.UNKNOWN
         return Verdict.SAME_CLUSTER if parameter.value == cluster_id else Verdict.OTHER_CLUSTER
 
-    def _fetch_if_available(self, path: list[str], shape: type[T]) -> T | None:
+    def _fetch_if_available[T](self, path: list[str], shape: type[T]) -> T | None:
         """Return None if the API doesn't offer the path to this user. Raises BrokerError if the API is down."""
         answer = self._management.get(path, limits=self._get_limits())
         if answer.status != HTTPStatus.OK:
@@ -141,7 +139,7 @@ class PrometheusVerifier:
             return None
         try:
             return msgspec.json.decode(answer.body, type=shape)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return None  # RabbitMQ returns "not_available" for a node that it can't reach
 
     def _get_limits(self) -> Limits:

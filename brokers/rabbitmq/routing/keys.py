@@ -8,9 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 ONE, MANY = "*", "#"
 
@@ -69,13 +66,13 @@ def parse_topic_binding_key(text: str) -> Key:
 
 
 @dataclass(slots=True)
-class _Node(Generic[T]):
+class _Node[T]:
     below: dict[str, _Node[T]] = field(default_factory=dict)
     # The pattern that ends at this node, and the destinations that are bound with it.
     ends: tuple[str, list[T]] | None = None
 
 
-class TopicIndex(Generic[T]):
+class TopicIndex[T]:
     """A trie of topic bindings, for quickly finding the bindings that match a routing key.
 
     As in RabbitMQ, `*` matches exactly one word (even an empty one), and `#` matches zero or more words.
@@ -116,7 +113,7 @@ class TopicIndex(Generic[T]):
             stack.extend(_iter_next_trie_states(node, at, words, patterned=key.pattern))
 
 
-def _iter_next_trie_states(
+def _iter_next_trie_states[T](
     node: _Node[T], at: int, words: tuple[str, ...], *, patterned: bool
 ) -> Iterator[tuple[_Node[T], int]]:
     """Yield the positions that a search of the topic trie can move to from its current position.

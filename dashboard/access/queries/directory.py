@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nsmallest
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from django.core.paginator import Page, Paginator
 
@@ -17,7 +17,6 @@ from brokers.rabbitmq.permissions.model import User
 
 _PER_PAGE: Final = 50
 _NAMED: Final = 3
-_Row = TypeVar("_Row")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +46,11 @@ class VhostRow:
 
 
 @dataclass(frozen=True, slots=True)
-class UserOrVhostListPage(Generic[_Row]):
+class UserOrVhostListPage[Row]:
     """One page of the user or vhost list."""
 
     page: Page[str]
-    rows: Sequence[_Row]
+    rows: Sequence[Row]
 
 
 def list_users(

@@ -30,7 +30,7 @@ def _unquote_literal(part: str) -> str:
         return part[1:-1]
     try:
         text = str(ast.literal_eval(part))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         # The quotes are part of the name. Anyone who can declare a queue can choose its name.
         return part
     return text if repr(text) == part else part[1:-1]

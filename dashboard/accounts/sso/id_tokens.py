@@ -56,7 +56,7 @@ def _decode_token(token: str, jwks: Mapping[str, Any], client_id: str) -> dict[s
                 leeway=CLOCK_SKEW_S,
                 options={"require": ["iss", "sub", "aud", "exp", "iat"]},
             )
-        except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
+        except jwt.InvalidSignatureError, jwt.InvalidAlgorithmError:
             # Without a key ID, each key is a candidate, including keys of another type.
             continue
     raise SsoError("The ID token's signature doesn't match any key of the identity provider.")

@@ -129,7 +129,7 @@ class OidcClient:
             tokens: dict[str, Any] = self.build_oauth_client(callback_url).get_access_token(code, verifier, extra)
         except RejectedError as error:
             raise classify_token_error(error, is_refresh=bool(extra)) from error
-        except (OAuth2Error, ValueError, KeyError):
+        except OAuth2Error, ValueError, KeyError:
             # allauth's message contains the response, which can contain tokens.
             raise SsoError("The identity provider's token response is invalid.") from None
         return tokens

@@ -158,7 +158,7 @@ def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
         return any(
             record.name == vhost for record in Management(clients.endpoint, client=clients.management).list_vhosts()
         )
-    except (BrokerError, DecryptionError):
+    except BrokerError, DecryptionError:
         return False
 
 

@@ -78,7 +78,7 @@ def _read_submitted_file(request: HttpRequest) -> bytes:
     if packed := request.POST.get("packed"):
         try:
             return zlib.decompressobj().decompress(base64.urlsafe_b64decode(packed), LARGEST + 1)
-        except (ValueError, zlib.error):
+        except ValueError, zlib.error:
             raise RulesFileError(["The preview is damaged. Choose the file again."]) from None
     upload, text = request.FILES.get("file"), request.POST.get("text", "")
     if upload and text.strip():

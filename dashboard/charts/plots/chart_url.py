@@ -22,7 +22,6 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
 from urllib.parse import quote, unquote, urlencode
 
 from brokers.core.units.quantities import parse_whole_quantity
@@ -34,7 +33,6 @@ from dashboard.charts.plots.limits import LEVELS, NO_LIMITS, Limits, parse_limit
 from dashboard.core.ids import parse_id
 from dashboard.core.time_range.window import parse_url_time_ms
 
-Part = TypeVar("Part")
 MOST_SERIES = 10
 MOST_TOPS = 3
 LONGEST = 4_000
@@ -279,7 +277,9 @@ def _parse_step_seconds(text: str) -> int | None:
     return step if 0 < step < 10**8 else None
 
 
-def _parse_repeated_param(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]) -> list[Part]:
+def _parse_repeated_param[Part](
+    texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]
+) -> list[Part]:
     """Parse each value of a repeated URL parameter, and return the distinct results.
 
     An invalid value is skipped, and its error message is appended to `problems`.

@@ -222,7 +222,7 @@ def _validate_client_certificate(broker: BrokerInput) -> dict[str, str]:
     try:
         certificate = x509.load_pem_x509_certificates(broker.client_cert_pem.encode())[0]
         private = load_pem_private_key(broker.client_key_pem.encode(), password=None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return {"client_key_pem": "Invalid key. Enter a PEM key without a passphrase."}
     if private.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):
         return {"client_key_pem": "The key does not match the certificate."}

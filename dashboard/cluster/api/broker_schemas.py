@@ -6,7 +6,7 @@ import datetime as dt
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import MISSING
-from typing import Annotated, Any, TypeVar, get_type_hints
+from typing import Annotated, Any, get_type_hints
 
 import numpy as np
 from ninja import Schema
@@ -41,8 +41,6 @@ from dashboard.core.api.schemas import (
 )
 from dashboard.overview.queries.totals import compute_backlog_growth
 
-S = TypeVar("S", bound=Schema)
-
 _UNITS = {"cadence_s": "seconds", "budget_percent": "%", "budget_kb_s": "kB/s"}
 _HINTS = get_type_hints(BrokerInput, include_extras=True)
 # The API types for the settings' Python types.
@@ -50,7 +48,7 @@ _JSON: dict[object, object] = {str: Text, tuple[str, ...]: list[Text]}
 _LIMITED = "This is a broker-wide value, and your access is limited to some vhosts."
 
 
-def add_settings_to_request_schema(*needed: str) -> Callable[[type[S]], type[S]]:
+def add_settings_to_request_schema[S: Schema](*needed: str) -> Callable[[type[S]], type[S]]:
     """Return a class decorator that adds a field for each broker setting to a request schema.
 
     `needed` names the settings whose fields are required.
@@ -68,7 +66,7 @@ def add_settings_to_request_schema(*needed: str) -> Callable[[type[S]], type[S]]
     return lambda shape: _extend_schema(shape, fields)
 
 
-def add_settings_to_response_schema(shape: type[S]) -> type[S]:
+def add_settings_to_response_schema[S: Schema](shape: type[S]) -> type[S]:
     """Add the broker settings to a response schema, with a `has_*` flag in place of each secret."""
     fields: dict[str, Any] = {}
     for name in COLUMNS:
@@ -84,7 +82,7 @@ def _get_setting_field(name: str) -> tuple[Any, FieldInfo]:
     return _JSON.get(hint.__origin__, hint.__origin__), hint.__metadata__[0]
 
 
-def _extend_schema(shape: type[S], fields: dict[str, Any]) -> type[S]:
+def _extend_schema[S: Schema](shape: type[S], fields: dict[str, Any]) -> type[S]:
     return create_model(shape.__name__, __base__=shape, __doc__=shape.__doc__, **fields)
 
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Generic
 
-from dashboard.common.lists.columns import L
 from dashboard.core.cells import Cell
 
 # Per column. An entry takes 0.3 to 1 kB.
 MAX_CELLS = 1_024
 
 
-class CellCache(Generic[L]):
+class CellCache[L]:
     """Renders a column, reusing the cells of equal values from other rows and earlier polls.
 
     `list_inputs` returns, for each row, everything that its cell depends on, or None to bypass the cache. All users

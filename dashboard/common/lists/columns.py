@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -16,8 +16,6 @@ from dashboard.core.cells import Cell
 Floats = NDArray[np.float64]
 Indices = NDArray[np.intp]
 # R is a list's full set of rows, and L is a single row.
-R = TypeVar("R")
-L = TypeVar("L")
 
 
 class Tag(msgspec.Struct, frozen=True):
@@ -45,7 +43,7 @@ class StaticCell(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Column(Generic[R, L]):
+class Column[R, L]:
     """The definition of a list column, shared by the HTML table, the API and CSV export.
 
     Fields for the HTML table:
@@ -116,7 +114,7 @@ def _build_header(column: Column[Any, Any], query: ListQuery, base: str) -> Colu
     return ColumnHeader(column, sort, f"{base}{query.build_query_string(sort=sort)}", direction)
 
 
-def get_visible_columns(
+def get_visible_columns[R, L](
     columns: Sequence[Column[R, L]], chosen: Sequence[str], *, several: bool
 ) -> tuple[tuple[Column[R, L], ...], tuple[str, ...]]:
     """Return a tuple of (columns to show, keys of the columns that the user selected).
@@ -133,5 +131,5 @@ def get_visible_columns(
     return (first, *map(_make_column_visible_on_mobile, picked)), tuple(column.key for column in picked)
 
 
-def _make_column_visible_on_mobile(column: Column[R, L]) -> Column[R, L]:
+def _make_column_visible_on_mobile[R, L](column: Column[R, L]) -> Column[R, L]:
     return replace(column, css=" ".join("m0" if word in {"p2", "p3", "p4"} else word for word in column.css.split()))

@@ -6,7 +6,8 @@ import math
 from collections.abc import Iterator
 
 from dashboard.accounts.rights import Rights
-from dashboard.common.lists.listing import L, Listing, Q, R
+from dashboard.common.lists.listing import Listing, RowData, SizedRows
+from dashboard.common.lists.query import ListQuery
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core.csv_format import (
     escape_spreadsheet_formula,
@@ -19,7 +20,7 @@ from dashboard.core.csv_format import (
 _AT_ONCE = 500
 
 
-def export_list_csv(
+def export_list_csv[Q: ListQuery, R: SizedRows, L: RowData](
     listing: Listing[Q, R, L], rights: Rights, query: Q, now_ms: int, broker_id: int | None = None
 ) -> Iterator[str] | None:
     """Return the CSV lines, or None if the broker doesn't exist or the user can't access it.

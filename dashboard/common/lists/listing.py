@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 import msgspec
 from django.urls import reverse
@@ -125,12 +125,7 @@ class Row:
         return self.edge
 
 
-Q = TypeVar("Q", bound=ListQuery)
-R = TypeVar("R", bound=SizedRows)
-L = TypeVar("L", bound=RowData)
-
-
-class Listing(ABC, Generic[Q, R, L]):
+class Listing[Q: ListQuery, R: SizedRows, L: RowData](ABC):
     """Base class for a list that covers one broker or all brokers.
 
     The page, API endpoint, CSV export and live updates are generated from it. Lists are registered in `registry.py`.
@@ -206,7 +201,7 @@ class Listing(ABC, Generic[Q, R, L]):
         """Return whether an operation applies to this row. Lists that mix different kinds of rows override this."""
         return True
 
-    def invalidate_cache(self, broker_id: int) -> None:
+    def invalidate_cache(self, broker_id: int) -> None:  # noqa: B027 - most lists have no cache
         """Discard a broker's cached rows after an operation has changed them."""
 
     def describe_operation_impact(self, lines: Sequence[L]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 from brokers.core.text.wording import format_truncated_list
 from brokers.polling.state import Condition
@@ -17,8 +17,8 @@ from dashboard.common.lists.filters import (
     Option,
     QuickFilterLink,
 )
-from dashboard.common.lists.listing import Listing, Q, Row
-from dashboard.common.lists.query import get_filters
+from dashboard.common.lists.listing import Listing, Row
+from dashboard.common.lists.query import ListQuery, get_filters
 from dashboard.common.lists.selection import Selection
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.queues.selection_form import SelectionForm
@@ -43,7 +43,7 @@ class InaccessibleVhosts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListPage(Generic[Q]):
+class ListPage[Q: ListQuery]:
     """One page of a list, such as the queue list.
 
     - `broker`: None if the list covers all brokers.

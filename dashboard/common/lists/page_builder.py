@@ -18,8 +18,9 @@ from dashboard.common.lists.filters import (
     build_page_size_links,
     build_quick_filter_links,
 )
-from dashboard.common.lists.listing import L, Listing, Q, R, Row, RowCell
+from dashboard.common.lists.listing import Listing, Row, RowCell, RowData, SizedRows
 from dashboard.common.lists.page import ListPage, find_inaccessible_vhosts
+from dashboard.common.lists.query import ListQuery
 from dashboard.common.lists.selection import compute_page_number_and_count
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
@@ -27,7 +28,7 @@ from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
 
 
-def build_list_page(
+def build_list_page[Q: ListQuery, R: SizedRows, L: RowData](
     listing: Listing[Q, R, L],
     rights: Rights,
     query: Q,
@@ -107,7 +108,7 @@ def build_list_page(
         lines = listing.add_sparklines(rows, listing.get_row_data(rows, missing), live=live)
         built = [listing.build_row(line, several=several) for line in lines]
         live_cells = _build_live_cells(built, lines, [*under, *(column for column in columns[1:] if not column.under)])
-        built = built if live else list(map(add_static_content, built, lines))
+        built = built if live else list(map(add_static_content, built, lines, strict=True))
         by_index.update(zip(missing.tolist(), zip(built, live_cells, strict=True), strict=True))
     drawn = []
     for row, own in map(by_index.__getitem__, chosen.tolist()):
@@ -155,7 +156,9 @@ def _list_permitted_operations(
     )
 
 
-def _build_live_cells(rows: Sequence[Row], lines: Sequence[L], columns: Sequence[Column[R, L]]) -> list[Cells]:
+def _build_live_cells[L: RowData, R: SizedRows](
+    rows: Sequence[Row], lines: Sequence[L], columns: Sequence[Column[R, L]]
+) -> list[Cells]:
     """Return the values of each row that are updated live."""
     by_row: list[Cells] = [{} for _ in rows]
     for column in columns:
@@ -165,7 +168,7 @@ def _build_live_cells(rows: Sequence[Row], lines: Sequence[L], columns: Sequence
     return by_row
 
 
-def _build_cell_key(row_key: str, line: L, column: Column[R, L]) -> str:
+def _build_cell_key[L: RowData, R: SizedRows](row_key: str, line: L, column: Column[R, L]) -> str:
     """Return a cell's key in live updates, or "" for a static column."""
     return f"{row_key}.{column.field(line) if column.field else column.key}" if column.cells or column.cell else ""
 

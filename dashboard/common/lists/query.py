@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import urlencode
 
 from brokers.core.text.wording import join_as_english_list
@@ -27,9 +27,6 @@ _OTHERS = frozenset({"sort", "cols", "page", "page_size", "format"})
 # The maximum number of warnings about ignored parameters.
 _MAX_DETAILS = 4
 _FILTER = "filter"
-
-E = TypeVar("E", bound=StrEnum)
-Q = TypeVar("Q", bound="ListQuery")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +76,7 @@ def declare_boolean_filter(
     return field(default=False, metadata={_FILTER: Filter(says, clear, chips, api=api, part_of=part_of)})
 
 
-def declare_choice_filter(usual: E, says: str, *chips: QuickFilter, word: str, unset: E) -> E:
+def declare_choice_filter[E: StrEnum](usual: E, says: str, *chips: QuickFilter, word: str, unset: E) -> E:
     """Declare a filter that takes one of an enum's values."""
     return field(default=usual, metadata={_FILTER: Filter(says, "", chips, type(usual), word=word, unset=unset)})
 
@@ -118,7 +115,7 @@ class ListQuery:
         """Whether any filter other than the vhost is set."""
         return any(getattr(self, name) for name, spec in get_filters(type(self)).items() if spec.clear)
 
-    def copy_with_changes(self: Q, **changes: Any) -> Q:
+    def copy_with_changes[Q: ListQuery](self: Q, **changes: Any) -> Q:
         """Return a copy of the query with the given fields changed. `page` is reset to 1 unless it is given."""
         return replace(self, **{"page": 1, **changes})
 
@@ -159,7 +156,9 @@ def _find_filters(query: type[ListQuery]) -> Mapping[str, Filter]:
 get_filters = cast("Callable[[type[ListQuery]], Mapping[str, Filter]]", cache(_find_filters))
 
 
-def parse_list_query(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]) -> Q:
+def parse_list_query[Q: "ListQuery"](
+    query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]
+) -> Q:
     """Parse a query from URL parameters (`dict(QueryDict.lists())`) or subscription parameters.
 
     If a parameter is repeated, the last value wins. Invalid values fall back to their defaults, so a malformed URL

@@ -42,7 +42,7 @@ def read_problem(data_dir: Path, process: str, probe: str, *, check_pid: bool = 
         age_s = clock.now_s() - float(written_s)
         if check_pid:
             os.kill(int(pid), 0)
-    except (FileNotFoundError, ProcessLookupError, ValueError):
+    except FileNotFoundError, ProcessLookupError, ValueError:
         return f"No {process} process is running with the data folder {data_dir} (WARREN_DATA_DIR)."
     except OSError as error:
         return f"Can't check {path}: {error.strerror}. Run the probe as the user that runs Warren."

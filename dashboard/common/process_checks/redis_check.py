@@ -99,6 +99,6 @@ def connect_to_redis() -> Iterator[Any]:
                 yield channel.client  # type: ignore[attr-defined] # a Redis channel
     except (RedisError, OSError) as error:
         raise RedisUnavailableError(config, str(error) or type(error).__name__) from None
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         # Kombu's message can quote any part of the URL.
         raise RedisUnavailableError(config, "the URL has an invalid host or parameter") from None

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,7 +32,6 @@ Floats = NDArray[np.float64]
 Flags = NDArray[np.bool_]
 Codes = NDArray[np.int32]
 Indices = NDArray[np.intp]
-S = TypeVar("S", bound=np.generic)
 
 
 @dataclass(frozen=True, slots=True)
@@ -389,7 +388,7 @@ def _select_visible_text_values(part: BrokerQueues, name: str, column: TextColum
     return column.codes[part.visible]
 
 
-def _concatenate_arrays(arrays: Sequence[NDArray[S]], dtype: type[S]) -> NDArray[S]:
+def _concatenate_arrays[S: np.generic](arrays: Sequence[NDArray[S]], dtype: type[S]) -> NDArray[S]:
     if len(arrays) == 1:
         return arrays[0]
     return np.concatenate(arrays) if arrays else np.empty(0, dtype=dtype)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any, Generic, Literal, TypeVar, overload
+from typing import Annotated, Any, Literal, overload
 
 import msgspec
 from django.http import HttpRequest, HttpResponse
@@ -16,7 +16,6 @@ from brokers.metrics.registry import get_metric_definition
 from brokers.metrics.series.metrics import Kind
 from dashboard.core.ids import LARGEST_ID
 
-Item = TypeVar("Item")
 MOST_A_PAGE = 500
 USUAL_A_PAGE = 100
 
@@ -71,7 +70,7 @@ class PageQuery(Schema):
         return slice((self.page - 1) * self.page_size, self.page * self.page_size)
 
 
-class Page(Schema, Generic[Item]):
+class Page[Item](Schema):
     """One page of a list. `total` is the number of items across all pages."""
 
     items: list[Item]

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from django.http import HttpRequest
 
 from brokers.alerts.files.rules_file import LARGEST, RulesFileError
 from dashboard.core.api.errors import ProblemError
 
-Content = TypeVar("Content")
 FILE_BODY: Final = {
     "requestBody": {
         "required": True,
@@ -20,7 +19,7 @@ FILE_BODY: Final = {
 }
 
 
-def parse_file_body(request: HttpRequest, parse: Callable[[bytes], Content]) -> Content:
+def parse_file_body[Content](request: HttpRequest, parse: Callable[[bytes], Content]) -> Content:
     if request.content_type == "multipart/form-data":
         raise ProblemError(422, errors={"body": "Send the file itself as the body: curl --data-binary @FILE."})
     try:

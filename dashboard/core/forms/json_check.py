@@ -28,7 +28,7 @@ def _find_json_error(body: bytes) -> str:
         json.loads(body, parse_int=str)
     except json.JSONDecodeError as error:
         return f"Invalid JSON at line {error.lineno}, column {error.colno}."
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "Invalid JSON."
     return ""
 

@@ -9,7 +9,7 @@ import datetime as dt
 import html
 import inspect
 from collections.abc import Callable
-from typing import Any, Literal, ParamSpec, cast
+from typing import Any, Literal, cast
 
 from django import template
 from django.core.paginator import Page
@@ -27,7 +27,6 @@ from dashboard.core import cell_markup, in_place
 
 register = template.Library()
 register.simple_tag(in_place.get_dialog_parent_url)
-_P = ParamSpec("_P")
 _SLOTS = "component_slots"
 # The element, heading and role of each kind of dialog.
 _DIALOGS = {
@@ -135,9 +134,9 @@ class _ComponentNode(SimpleBlockNode):
         return args, kwargs | slots
 
 
-def register_component(
-    function: Callable[_P, SafeString], library: template.Library = register
-) -> Callable[_P, SafeString]:
+def register_component[**P](
+    function: Callable[P, SafeString], library: template.Library = register
+) -> Callable[P, SafeString]:
     """Register a block tag that can take arguments from nested `{% slot %}` tags."""
     library.simple_block_tag(function, takes_context="context" in inspect.signature(function).parameters)
     parse = library.tags[function.__name__]

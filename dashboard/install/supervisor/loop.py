@@ -253,7 +253,7 @@ def _is_responding(url: str) -> bool:
     try:
         connection.request("GET", parts.path, headers={"Host": "localhost"})
         return connection.getresponse().status == http.HTTPStatus.OK
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     finally:
         connection.close()

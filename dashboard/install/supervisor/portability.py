@@ -45,7 +45,7 @@ def read_cpu_state(pid: int) -> CpuState | None:
     try:
         user_ticks, system_ticks = _read_stat_fields(folder)[11:13]
         threads = list((folder / "task").iterdir())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     states: set[bytes] = set()
     for thread in threads:
@@ -69,6 +69,6 @@ def does_process_exist(pid: int) -> bool:
         os.kill(pid, 0)
     except PermissionError:
         return True
-    except (ProcessLookupError, OverflowError):
+    except ProcessLookupError, OverflowError:
         return False
     return True

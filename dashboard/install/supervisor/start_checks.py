@@ -103,7 +103,7 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
     try:
         status = json.loads((data_dir / "up.json").read_text())
         return {"pid": int(status["pid"]), "address": status["address"]}
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return {}
 
 

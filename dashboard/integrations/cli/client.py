@@ -73,7 +73,7 @@ class Client:
         """Post a JSON object, or the raw bytes of a file."""
         return self._decode_json_response(self._send_request("POST", path, query, body))
 
-    def stream_json_lines(self, path: str, body: Json) -> Generator[Json, None, None]:
+    def stream_json_lines(self, path: str, body: Json) -> Generator[Json]:
         """Post a JSON object, and yield each line of the response as it arrives."""
         with self._send_request("POST", path, {}, body, stream=True) as response:
             try:

@@ -144,7 +144,7 @@ def _wait_for_import(client: Client, path: str) -> Json:
             if status["sent"] != sent:
                 sent = status["sent"]
                 print_import_progress(sent, status["total"])
-    except (KeyboardInterrupt, CliError):
+    except KeyboardInterrupt, CliError:
         print_to_stderr("The import continues in Warren. See its progress under Cluster › Definitions.")
         raise
     return status

@@ -87,7 +87,7 @@ def run_replay(transport: ReplayTransport, options: Namespace) -> int:
     try:
         print_to_stderr(f"Started replay {replay_id} on {options.broker}: {title or url}")
         replay = _wait_for_outcome(transport.follow_replay(replay_id), options.wait)
-    except (KeyboardInterrupt, CliError):
+    except KeyboardInterrupt, CliError:
         print_to_stderr(f"Replay {replay_id} is still running. To cancel it, use {url}")
         raise
     outcome = replay["outcome"]

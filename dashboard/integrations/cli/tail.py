@@ -22,7 +22,7 @@ def run_remote_tail(client: Client, options: Namespace) -> int:
     return print_tail(client.get(f"{path}/plan", **target), client.stream_json_lines(path, target | body), options)
 
 
-def print_tail(plan: Json, events: Generator[Json, None, None], options: Namespace) -> int:
+def print_tail(plan: Json, events: Generator[Json], options: Namespace) -> int:
     """Print messages to standard output, and everything else to standard error. Reading `events` starts the tap."""
     if options.duration > MAX_DURATION_S:
         raise CliError("--duration can be at most 1h.")

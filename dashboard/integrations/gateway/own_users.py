@@ -84,6 +84,6 @@ def _is_password_unchanged(user: Mapping[str, Any], current: Mapping[str, Any], 
     try:
         stored = b64decode(str(user.get("password_hash") or ""), validate=True)
         digest = hashlib.new(_ALGORITHMS[str(algorithm)], stored[:_SALT_BYTES] + password.encode()).digest()
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return False
     return hmac.compare_digest(digest, stored[_SALT_BYTES:])

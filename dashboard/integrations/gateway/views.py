@@ -71,7 +71,7 @@ def gateway_view(request: HttpRequest, call: str) -> HttpResponse:
         answer = build_error_response(HTTPStatus.SERVICE_UNAVAILABLE, "broker_unavailable", str(error))
         answer.headers["Retry-After"] = "5"
         return answer
-    except (Http404, NotFoundError):
+    except Http404, NotFoundError:
         return build_not_found_response()
     except RefusedError as error:
         return build_error_response(HTTPStatus.FORBIDDEN, "not_authorized", str(error))
@@ -162,7 +162,7 @@ def _authenticate_request(request: HttpRequest) -> User | None:
         return None
     try:
         name, _, token = b64decode(credentials.strip(), validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return None
     user = tokens.authenticate_token(token)
     return user if user is not None and user.get_username() == name else None

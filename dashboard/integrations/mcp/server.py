@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
 from functools import cache, wraps
-from typing import Any, ParamSpec
+from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
@@ -23,7 +23,6 @@ from dashboard.integrations.mcp.write_tools import ACTING
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
-P = ParamSpec("P")
 _INSTRUCTIONS = (
     "Warren monitors RabbitMQ brokers. Start with `attention`. Give the user the links: the pages show more "
     "detail and offer actions. Only `purge_queue` and `replay_messages` change a broker, and each returns a "
@@ -88,7 +87,7 @@ async def _send_unauthorized(send: Send) -> None:
     await send({"type": "http.response.body", "body": body})
 
 
-def _wrap_in_thread(tool: Callable[P, str]) -> Callable[P, Awaitable[str]]:
+def _wrap_in_thread[**P](tool: Callable[P, str]) -> Callable[P, Awaitable[str]]:
     """Wrap an MCP tool so that it runs in a thread, where it can query the database.
 
     The wrapper also converts ToolCallError to MCP's ToolError, so that the AI assistant sees the error message.

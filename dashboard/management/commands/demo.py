@@ -175,7 +175,7 @@ def _get_or_create_admin_password() -> str:
     path = Path(settings.WARREN_DATA_DIR) / _SIGN_IN
     try:
         return str(json.loads(path.read_text())["password"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         password = generate_password()
         path.touch(mode=0o600)
         path.write_text(json.dumps({"password": password}))

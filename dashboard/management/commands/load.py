@@ -45,7 +45,7 @@ class Command(WarrenCommand):
                 self.stdout.write("--queue is ignored: the test always declares its own queue.")
             while not worker.join(0.25):
                 self._print_new_results(job)
-        except (KeyboardInterrupt, BrokenPipeError):
+        except KeyboardInterrupt, BrokenPipeError:
             self._stop_load_test(job)
             worker.join()
         self._print_summary(job)

@@ -145,7 +145,7 @@ def _tail_messages(broker: Broker, options: Namespace) -> int:
     target = TapTarget(options.vhost, options.kind, options.name)
     session = TapSession(actor, TapRequest(broker, target, options.duration, options.reveal), lambda: actor.rights)
 
-    def iter_events() -> Generator[Json, None, None]:
+    def iter_events() -> Generator[Json]:
         with closing(iter_event_batches(session, options.search, options.count)) as batches:
             yield from chain.from_iterable(batches)
 

@@ -72,7 +72,7 @@ def replace_masked_values_with_placeholders(text: str, masked_text: str) -> Edit
     try:
         value, masked = _decoder.decode(text), _decoder.decode(masked_text)
         spans = list(_find_masked_ranges(text, len(text) - len(text.lstrip(" \t\r\n")), value, masked))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     starts, ends = [*(start for start, _ in spans), len(text)], [0, *(end for _, end in spans)]
     first, *rest = (text[end:start] for end, start in zip(ends, starts, strict=True))

@@ -124,7 +124,7 @@ def serialize_message(message: TappedMessage, content: Content) -> dict[str, Any
 
 def iter_event_batches(
     session: TapSession, query: str, count: int | None, *, pause_s: float = 0
-) -> Generator[list[dict[str, Any]], None, None]:
+) -> Generator[list[dict[str, Any]]]:
     """Run a tap, and yield lists of `{"message": …}` and `{"status": …}`. The last event is the final status.
 
     The tap ends after `count` matching messages, or when the generator is closed. `pause_s` is the time between reads.

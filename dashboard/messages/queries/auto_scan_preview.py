@@ -133,7 +133,7 @@ class _Checker:
                 return self._check_on_broker(vhost, name)
             except NotFoundError:
                 obstacle = checks.MISSING
-            except (ForbiddenError, NoVhostPermissionsError):
+            except ForbiddenError, NoVhostPermissionsError:
                 obstacle = safety.FORBIDDEN
         return QueuePreview(vhost, name, Verdict(obstacle), Verdict(obstacle))
 

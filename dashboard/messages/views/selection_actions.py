@@ -40,7 +40,7 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
         sample = ScanSelectionSummary(found.scan, found.selected).iter_sample(Counter())
         scan = found.scan
         targets = count_by_source_queue(broker, scan.vhost, scan.queue, sample, is_archive=scan.is_archive)
-    except (ScanUnavailableError, BrokerError, BudgetSpentError):
+    except ScanUnavailableError, BrokerError, BudgetSpentError:
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
     return render(
         request, "messages/replays/checks.html", {"checks": check_scan_selection(rights, broker, found, targets)}

@@ -186,7 +186,7 @@ def _audit_only_on_failure(actor: Actor, broker: Broker, operation: Operation, s
     """
     try:
         yield
-    except (BrokerError, ActionRefusedError):
+    except BrokerError, ActionRefusedError:
         with audit_operation(actor, broker, operation.name, operation, step.values):
             raise
 

@@ -28,7 +28,7 @@ class _JsonField(shared.Text):
             raise forms.ValidationError(
                 f'Invalid JSON at line {error.lineno}, column {error.colno}. Example: {{"x-max-length": 1000}}'
             ) from None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise forms.ValidationError("This JSON is too large or too deeply nested.") from None
 
 

@@ -40,7 +40,7 @@ def _parse_value(key: str, text: str) -> Any:
         return float(number) if "." in text else int(number)
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return text if value is None else value
 

@@ -31,8 +31,8 @@ from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.dead_letters.queues import get_dead_letter_settings
 from brokers.rabbitmq.errors import ServerSideError
-from brokers.rabbitmq.management.decoding import S, decode_object
-from brokers.rabbitmq.management.structs import Binding, Exchange, Policy, Queue
+from brokers.rabbitmq.management.decoding import decode_object
+from brokers.rabbitmq.management.structs import ApiStruct, Binding, Exchange, Policy, Queue
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.policies.vhost import VhostPolicies, is_temporary_policy
 from brokers.rabbitmq.routing.keys import ANY_KEY, Key, StepBudget, build_literal_routing_key
@@ -234,7 +234,7 @@ class Arrivals:
             # Only the list has a queue whose node is down.
             return self._all_queues.get(name)
 
-    def _fetch_object(self, kind: type[S], path: str, name: str) -> S | None:
+    def _fetch_object[S: ApiStruct](self, kind: type[S], path: str, name: str) -> S | None:
         record = self._counter.call_api_as_monitoring_user(path, self._vhost, name, disable_stats="true")
         return None if record is None else decode_object(msgspec.json.encode(record), kind)
 

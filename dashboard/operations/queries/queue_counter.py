@@ -20,8 +20,8 @@ from brokers.messages.auto_scans.give_way import suspend_auto_scans, suspend_col
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
-from brokers.rabbitmq.management.decoding import S, decode_list
-from brokers.rabbitmq.management.structs import Queue
+from brokers.rabbitmq.management.decoding import decode_list
+from brokers.rabbitmq.management.structs import ApiStruct, Queue
 from brokers.rabbitmq.management.urls import UNNAMEABLE
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record
@@ -126,7 +126,7 @@ class QueueCounter:
         if self._is_cluster is None:
             try:
                 self._is_cluster = len(self.call_api_as_monitoring_user("nodes", columns="name") or ()) != 1
-            except (ForbiddenError, UnauthorizedError):
+            except ForbiddenError, UnauthorizedError:
                 self._is_cluster = True
         return self._is_cluster
 
@@ -302,7 +302,7 @@ class QueueCounter:
         """
         try:
             found = OperationCalls(get_http_clients_or_raise(self.broker).patient).fetch_json(*segments, **query)
-        except (ForbiddenError, UnauthorizedError):
+        except ForbiddenError, UnauthorizedError:
             found = None
         return self.calls.fetch_json(*segments, **query) if found is None else found
 
@@ -311,7 +311,7 @@ class QueueCounter:
         overview = self.call_api_as_monitoring_user("overview", disable_stats="true", columns="rabbitmq_version") or {}
         return str(overview.get("rabbitmq_version", ""))
 
-    def fetch_objects(self, kind: type[S], *segments: str) -> list[S]:
+    def fetch_objects[S: ApiStruct](self, kind: type[S], *segments: str) -> list[S]:
         """Fetch a list without statistics, which makes it current. The list of a missing vhost is empty."""
         rows = self.call_api_as_monitoring_user(*segments, disable_stats="true") or ()
         return decode_list(msgspec.json.encode(rows), kind)

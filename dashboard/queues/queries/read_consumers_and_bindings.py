@@ -12,7 +12,6 @@ import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 from urllib.parse import urlencode
 
 from brokers.core import clock
@@ -43,7 +42,6 @@ from dashboard.queues.queries.consumer_rows import (
     redact_hosts,
 )
 
-T = TypeVar("T")
 CONSUMERS_SHOWN = 100
 BINDINGS_SHOWN = 200
 # Each channel request was measured at about 2 ms.
@@ -266,12 +264,12 @@ def _add_channel_details(
         named = row if connection is None else add_connection_details(row, connection)
         return add_channel_stats(named, consumer, channel, stalled=stalled, is_slow=is_slow)
 
-    completed = map(add_details_to_row, rows, _select_consumers_to_show(queue.consumer_details or []))
+    completed = map(add_details_to_row, rows, _select_consumers_to_show(queue.consumer_details or []), strict=False)
     # Stuck consumers come first.
     return replace(answer, consumers=tuple(sorted(completed, key=lambda row: not row.stuck)))
 
 
-def _fetch_objects_by_name(ask_for: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
+def _fetch_objects_by_name[T](ask_for: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
     answers = {}
     for name in names:
         # The channel or connection may have closed in the meantime.

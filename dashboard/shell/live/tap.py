@@ -7,7 +7,6 @@ import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from django.db import close_old_connections
 from django.http import Http404
@@ -22,7 +21,6 @@ from dashboard.messages.views.tap_viewer import TapViewer
 from dashboard.shell.live.frames import Frame
 from dashboard.shell.live.messages import TapRead, TapStart, TapStop
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 _FRAME_INTERVAL_S = 0.2
@@ -114,7 +112,7 @@ class SocketTap:
         request = TapRequest(broker, target, reveal=start.reveal)
         return TapSession(actor, request, lambda: self._load_actor().rights)
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         def run() -> T:
             close_old_connections()
             with timezone.override(self._zone):

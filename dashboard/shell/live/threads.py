@@ -7,14 +7,11 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from django.db import close_old_connections
 
 from brokers.core.thread_pool import ThreadPool
 from dashboard.common.process_checks import liveness
-
-T = TypeVar("T")
 
 # The GIL lets only one view compute at a time. The second thread runs while the first waits for a slow source.
 THREADS = 2
@@ -33,7 +30,7 @@ class Turns:
         self._lock = threading.Lock()
         self._deadline = 0.0
 
-    def run(self, work: Callable[[], T]) -> T:
+    def run[T](self, work: Callable[[], T]) -> T:
         if not self._lock.acquire(timeout=max(0.001, self._deadline - time.perf_counter())):
             return work()
         try:
@@ -43,12 +40,12 @@ class Turns:
             self._lock.release()
 
 
-async def run_in_thread(work: Callable[[], T], *, is_urgent: bool = False) -> T:
+async def run_in_thread[T](work: Callable[[], T], *, is_urgent: bool = False) -> T:
     """Call `work` in the thread pool and return its result. Use this for code that queries the database."""
     return await asyncio.wrap_future(pool.enqueue(partial(_run_with_connection_cleanup, work), is_urgent=is_urgent))
 
 
-def _run_with_connection_cleanup(work: Callable[[], T]) -> T:
+def _run_with_connection_cleanup[T](work: Callable[[], T]) -> T:
     close_old_connections()
     try:
         return work()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 from django.db.models import Q, QuerySet
@@ -22,7 +22,6 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role
 from dashboard.timeline.queries.event import Category
 
-Detail = TypeVar("Detail", QueueDetail, VhostDetail)
 MESSAGE_ACTIONS: Final = frozenset(
     {"queue.purge", "letters.purge", "messages.get", "messages.publish", "letters.tap_copies"}
     | {f"letters.{verb}" for verb in ("replay", "take", "put_back", "discard", "publish", "archive", "delete", "edit")}
@@ -235,7 +234,9 @@ def _is_policy_effective(
     return False
 
 
-def _load_details_by_name(objects: QuerySet[BrokerObject], struct: type[Detail]) -> dict[str, Detail]:
+def _load_details_by_name[Detail: (QueueDetail, VhostDetail)](
+    objects: QuerySet[BrokerObject], struct: type[Detail]
+) -> dict[str, Detail]:
     return {
         name: msgspec.json.decode(bytes(detail), type=struct) for name, detail in objects.values_list("name", "detail")
     }

@@ -149,7 +149,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
         except KilledError:
             QueueHold.objects.update(claimed_until_ms=0)
             Job.objects.update(claimed_until_ms=0)
-        except (BrokerError, queue_lock.QueueBusyError):
+        except BrokerError, queue_lock.QueueBusyError:
             # The next action reconnects.
             QueueHold.objects.update(claimed_until_ms=0)
         model.dies_in = None

@@ -93,7 +93,7 @@ def accepts_queue(broker: TestBroker, vhost: str, queue: dict[str, Any]) -> bool
         with broker.connect(vhost) as connection:
             settings = {name: queue[name] for name in ("durable", "auto_delete", "arguments")}
             connection.channel().queue_declare(queue["name"], **settings)
-    except (pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker):
+    except pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker:
         return False
     return True
 

@@ -103,7 +103,7 @@ def count_points_with_retry(points: Callable[[], int]) -> int:
     while True:
         try:
             return points()
-        except (AssertionError, KeyError, requests.RequestException):
+        except AssertionError, KeyError, requests.RequestException:
             if time.monotonic() > end:
                 raise
             time.sleep(0.2)

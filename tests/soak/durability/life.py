@@ -91,7 +91,7 @@ class KillableWorker:
             try:
                 PollState.objects.filter(broker_id=self._real).update(claimed_until_ms=0, claim="")
                 break
-            except (DatabaseError, InterfaceError):
+            except DatabaseError, InterfaceError:
                 connection.close()
                 time.sleep(0.05)
         connection.close()
@@ -102,7 +102,7 @@ class KillableWorker:
         while True:
             try:
                 work()
-            except (DatabaseError, InterfaceError, psycopg.Error):
+            except DatabaseError, InterfaceError, psycopg.Error:
                 # The server was killed or the connection dropped. Reconnect, as the next task would.
                 self._report_phase("")
                 connection.close()

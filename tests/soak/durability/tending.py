@@ -32,7 +32,7 @@ def _ignore_conflicts(step: Callable[[], object]) -> Callable[[], None]:
     def run_step() -> None:
         try:
             step()
-        except (HistoryMovedError, WindowConflictError):
+        except HistoryMovedError, WindowConflictError:
             return  # another process got there first; due work is recomputed
 
     return run_step

@@ -44,7 +44,7 @@ class TargetConsumer:
             is_last_attempt = self._stopping.is_set()
             try:
                 return self._consume()
-            except (AMQPError, AMQPConnectorException):
+            except AMQPError, AMQPConnectorException:
                 if is_last_attempt:
                     raise
                 self._stopping.wait(0.3)

@@ -365,7 +365,7 @@ def _ensure_docker_broker(folder: Path, version: str) -> TestBroker:
         try:
             broker.api("GET", "overview")
             broker.connect().close()
-        except (requests.RequestException, AssertionError, pika.exceptions.AMQPError):
+        except requests.RequestException, AssertionError, pika.exceptions.AMQPError:
             assert time.monotonic() < end, f"rabbitmq:{version}-management did not become ready."
             time.sleep(0.5)
         else:

@@ -240,6 +240,6 @@ def _wait_for_group(group: int, seconds: float = 20) -> None:
     while time.monotonic() < end:
         try:
             os.killpg(group, 0)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             return
         time.sleep(0.02)

@@ -15,7 +15,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 
 @dataclass
@@ -59,7 +59,7 @@ class ServerConnection:
                 return
 
 
-Behaviour: TypeAlias = Callable[[ServerConnection, Request], object]
+type Behaviour = Callable[[ServerConnection, Request], object]
 
 
 @dataclass

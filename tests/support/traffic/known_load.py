@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, TypeAlias
+from typing import Any
 
 from pika import spec
 
@@ -22,7 +22,7 @@ MESSAGES = "load.letters"
 _DLX = {"x-dead-letter-exchange": DEAD}
 
 # Message counts by (kind, name, metric), such as ("queue", "load.classic", "delivered").
-Sums: TypeAlias = Counter[tuple[str, str, str]]
+type Sums = Counter[tuple[str, str, str]]
 
 
 class KnownLoad:
@@ -265,7 +265,7 @@ def run_load_in_background(load: KnownLoad, every_s: float = 1.0) -> Iterator[th
             began = time.monotonic()
             try:
                 load.round()
-            except (WireError, OSError):
+            except WireError, OSError:
                 load.drop_connections()
             except BaseException as error:  # noqa: BLE001 (raised again in the thread that waits)
                 failed.append(error)

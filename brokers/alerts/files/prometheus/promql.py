@@ -123,7 +123,7 @@ def evaluate_constant(node: ast.Expr) -> float | None:
         return None
     try:
         value = _ARITHMETIC[str(node.op)](left, right)
-    except (ArithmeticError, ValueError):
+    except ArithmeticError, ValueError:
         value = math.nan
     return require_finite(value)
 

@@ -122,6 +122,6 @@ def _run_client(parent: multiprocessing.connection.Connection) -> None:
 if __name__ == "__main__":
     try:
         _run_client(multiprocessing.connection.Connection(sys.stdin.fileno()))
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         # The parent process has exited, so stop the load.
         sys.exit(1)

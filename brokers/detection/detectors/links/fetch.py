@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from brokers.core.clock import MINUTE_MS
 from brokers.detection.clients.reading import get_api, load_release
@@ -15,8 +15,6 @@ from brokers.rabbitmq.management.links import Link, ShovelParameter, build_feder
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.details import NodeDetail
 from brokers.status.details import decode_object_detail
-
-T = TypeVar("T")
 
 _RETRY_MS: Final = 10 * MINUTE_MS
 _UNAVAILABLE: Final = NO_SUCH_ADDRESS | {401, 403}
@@ -57,14 +55,14 @@ class LinkReader:
             return None
         return api.list_declared_shovels()
 
-    def _fetch_from_plugin(self, plugin: str, fetch: Callable[[Management], list[T]]) -> list[T] | None:
+    def _fetch_from_plugin[T](self, plugin: str, fetch: Callable[[Management], list[T]]) -> list[T] | None:
         if self._plugins and plugin not in self._plugins:
             return None
         # While a node starts, the API responds before the plugin has added its routes.
         retry_ms = MINUTE_MS if self._plugins else _RETRY_MS
         return self._fetch_if_available(plugin, lambda: fetch(get_api(self._context.broker)), retry_ms)
 
-    def _fetch_if_available(
+    def _fetch_if_available[T](
         self, name: str, fetch: Callable[[], list[T] | None], retry_ms: int = _RETRY_MS
     ) -> list[T] | None:
         if 0 <= self._context.now_ms - self._refused_ms.get(name, 0) < retry_ms:

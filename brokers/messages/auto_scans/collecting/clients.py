@@ -7,7 +7,7 @@ import secrets
 import zlib
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from brokers.core import clock
 from brokers.messages.auto_scans.collected import get_collected_queues
@@ -21,7 +21,6 @@ from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 CONNECTION_NAME: Final = "Warren: collecting"
 # A client property with a job's random ID, and a hash of each collected queue's name. It must fit in a 4 KiB frame.
@@ -80,7 +79,7 @@ class BrokerClients:
         schedules = AutoScanSchedule.objects.filter(broker=self._broker)
         return schedules.values_list("connection_ids", flat=True).first() or []
 
-    def _fetch(self, row: CollectedQueue, name: str, tag: str, fetch: Callable[[Management], list[T]]) -> list[T]:
+    def _fetch[T](self, row: CollectedQueue, name: str, tag: str, fetch: Callable[[Management], list[T]]) -> list[T]:
         """Return a list from after the queue's confirmation. It is empty without the tag, plugin or statistics."""
         now_ms = clock.now_ms()
         fetched_ms, items = self._lists.get(name, (0, []))

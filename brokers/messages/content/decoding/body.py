@@ -182,7 +182,7 @@ def _read_json_or_text(data: bytes, charset: str, *, declares_json: bool) -> Bod
             return _read_json(utf8.removeprefix(b"\xef\xbb\xbf"))
         except DecodeError as error:
             remark = f"The JSON is shown as text. {error}"
-        except (msgspec.MsgspecError, ArithmeticError):
+        except msgspec.MsgspecError, ArithmeticError:
             remark = "The content type is JSON, but the body is not valid JSON." if declares_json else ""
     # Some text formats use a few control characters as separators.
     sample = text[:_TEXT_SAMPLE]

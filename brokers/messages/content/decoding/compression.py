@@ -49,7 +49,7 @@ def decompress(data: bytes, name: str, limit: int = MAX_BYTES) -> bytes | None:
         if name.endswith("gzip"):
             return _decompress_concatenated_gzip(data, limit)
         return zlib.decompressobj(_WINDOW_BITS[name]).decompress(data, limit + 1)
-    except (zlib.error, zstandard.ZstdError):
+    except zlib.error, zstandard.ZstdError:
         # Some clients write "deflate" without the zlib header.
         return decompress(data, "raw-deflate", limit) if name == "deflate" else None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import re2
 
@@ -17,7 +17,7 @@ from brokers.messages.content.models import MaskingRule
 MASK: Final = "••••••"
 
 # The steps of a path: a normalized field name, `*` for any field, an array index, or None for any index.
-Path: TypeAlias = tuple[str | int | None, ...]
+type Path = tuple[str | int | None, ...]
 
 _STEP: Final = re.compile(r"([^.\[\]]*)((?:\[(?:[0-9]{1,9}|\*|)\])*)")
 _INDEX: Final = re.compile(r"\[([^\]]*)\]")

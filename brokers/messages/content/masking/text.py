@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from brokers.messages.content.masking.detectors import Detector
 from brokers.messages.content.masking.pairs import is_name_key, is_value_key
 from brokers.messages.content.masking.rules import MASK, Rules
 
-Span: TypeAlias = tuple[int, int]
+type Span = tuple[int, int]
 
 # `name=`, `"name":`, `'name' =>`, PHP's `"name";s:5:`, with the quotes escaped or not. A quoted name can have spaces.
 _NAME: Final = re.compile(

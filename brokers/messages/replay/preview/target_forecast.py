@@ -6,7 +6,6 @@ import math
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import closing
-from typing import TypeVar
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.replay.preview.target_warnings import ASKED_AT_MOST
@@ -28,10 +27,8 @@ from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 
-Key = TypeVar("Key")
 
-
-def forecast_unsendable_messages(
+def forecast_unsendable_messages[Key](
     broker: Broker, vhost: str, groups: Mapping[Key, tuple[Route, int]], size: float, *, is_paced: bool
 ) -> Counter[tuple[Key, str]]:
     """Predict how many messages a replay would skip because a target queue is down or full.

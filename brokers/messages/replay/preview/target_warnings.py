@@ -96,7 +96,7 @@ def describe_overflows(
     for name, count in limited[:ASKED_AT_MOST]:
         try:
             record = management.fetch_queue(vhost, name)
-        except (ForbiddenError, NotFoundError):
+        except ForbiddenError, NotFoundError:
             continue
         limits = find_dropping_limits(topology, name)
         # The statistics are seconds old, and a new queue has none yet.

@@ -79,7 +79,7 @@ class TargetExchanges:
             return False
         try:
             self._get_channel().publish_and_roll_back(exchange, key)
-        except (ForbiddenError, NotFoundError):
+        except ForbiddenError, NotFoundError:
             self._refused.add(exchange)
             return False
         permitted.add(key)

@@ -439,7 +439,7 @@ def load_source_finder(source: Broker, spec: Spec, target_topology: Topology) ->
         return SourceFinder(spec.queue, target_topology, archived_from=archived_from)
     try:
         return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology, archived_from)
-    except (NotFoundError, ForbiddenError, NoVhostPermissionsError):
+    except NotFoundError, ForbiddenError, NoVhostPermissionsError:
         # An archive outlives its vhost, and a named target needs no source queue.
         if not spec.from_archive and target.kind in {"own_queue", "origin"}:
             raise

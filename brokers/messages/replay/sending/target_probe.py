@@ -90,11 +90,11 @@ class TargetQueueInspector:
         channel = self._connection.get_request_channel()
         try:
             return channel.fetch_queue_counts(queue.name.encode())
-        except (ForbiddenError, NotFoundError, ChannelClosedError):
+        except ForbiddenError, NotFoundError, ChannelClosedError:
             return None
 
     def _fetch_queue(self, queue: TargetQueue) -> Queue | None:
         try:
             return get_api_as_management_user(self._broker).fetch_queue(self._vhost, queue.name)
-        except (ForbiddenError, NotFoundError):
+        except ForbiddenError, NotFoundError:
             return None

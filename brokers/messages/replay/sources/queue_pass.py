@@ -281,7 +281,7 @@ class QueueReplayAttempt(ReplayAttempt):
             # The held messages are being requeued and can't be counted yet.
             source.record_requeued_count(None)
             raise
-        except (StopJob, ReplayError):
+        except StopJob, ReplayError:
             self._record_remaining_count(source, connections[0])
             raise
         self._abort_if_node_restarted()

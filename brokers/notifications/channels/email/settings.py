@@ -88,6 +88,6 @@ def _get_email_address_error(text: str) -> str:
         if text.isascii() and address.username and address.domain:
             return ""
     # For an invalid address, the parser can raise any of these.
-    except (ValueError, IndexError, AttributeError, UnboundLocalError, RecursionError, HeaderParseError):
+    except ValueError, IndexError, AttributeError, UnboundLocalError, RecursionError, HeaderParseError:
         pass
     return f"{f'{text[:100]} is not valid. ' if text else ''}Enter an email address, such as ops@example.org."

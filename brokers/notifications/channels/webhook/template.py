@@ -10,13 +10,13 @@ import datetime as dt
 import json
 import re
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
 from brokers.notifications.message import Message
 
-Value: TypeAlias = str | int | float | dict[str, str]
+type Value = str | int | float | dict[str, str]
 
 FIELDS = (
     "title",
