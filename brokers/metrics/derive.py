@@ -63,7 +63,7 @@ def compute_rolling_slope(times_ms: NDArray[np.int64] | Values, values: Values, 
     elapsed = np.where(np.take_along_axis(is_known, before, axis=-1), at - at[before], 0.0)
     is_late = is_known & ~enough & (elapsed > 1) & (elapsed <= LATE_SLOPE_MS / span_ms)
     np.divide(y - np.take_along_axis(y, before, axis=-1), elapsed, out=slopes, where=is_late)
-    return slopes / span_ms * 1000.0
+    return np.asarray(slopes / span_ms * 1000.0)
 
 
 def compute_latest_slope(
@@ -89,7 +89,7 @@ def compute_latest_slope(
     enough = (n >= 2) & is_known[:, -1] & covers & (spread > 0)
     slopes = np.full(len(values), np.nan)
     np.divide(n * (y @ at) - t * y.sum(axis=1), spread, out=slopes, where=enough)
-    return slopes / span_ms * 1000.0
+    return np.asarray(slopes / span_ms * 1000.0)
 
 
 def _find_next_known_index(is_known: NDArray[np.bool_]) -> NDArray[np.intp]:

@@ -29,7 +29,7 @@ ADDRESS_FACTOR = 5
 _STRICTER = 4
 
 
-class ThrottleHandler(AxesDatabaseHandler):  # type: ignore[misc] # axes has no types
+class ThrottleHandler(AxesDatabaseHandler):
     """The django-axes database handler, with a stricter limit for IP addresses that try many usernames."""
 
     def get_failures(self, request: HttpRequest, credentials: dict[str, Any] | None = None) -> int:

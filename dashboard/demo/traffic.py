@@ -149,5 +149,5 @@ def iter_deliveries(
     for method, properties, body in channel.consume(queue, inactivity_timeout=1, arguments=arguments):
         if over.is_set():
             return
-        if method is not None:
+        if method and method.delivery_tag and properties and body is not None:
             yield method.delivery_tag, properties, body

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -38,7 +39,8 @@ def encode_evaluation_state(memory: Memory) -> bytes:
 
 def _encode_rule_state(key: tuple[int, int], active: ActiveAlerts) -> _StoredState:
     arrays = *(getattr(active, name) for name in _COLUMNS), active.gaps.slots, active.gaps.lasted_ms
-    state = _StoredState(*key, active.at_ms, *(array.tobytes() for array in arrays))
+    columns: list[Any] = [array.tobytes() for array in arrays]
+    state = _StoredState(*key, active.at_ms, *columns)
     state.last_matches = active.last_matches
     return state
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -174,11 +175,11 @@ def advance_alert_states(
     changed = (after != before) | (missing != was_missing)
     changes = None
     if changed.any():
-        columns = active, before, after, value, peak, left, missing
+        columns: tuple[NDArray[Any], ...] = active, before, after, value, peak, left, missing
         changes = AlertTransitions(at_ms, *(column[changed] for column in columns))
     kept = after != Stage.INACTIVE
     known_ms = np.where(holds | over, at_ms, np.where(is_known, 0, known_ms))
-    state = active, after, lasted, known_ms, peak, value, missing
+    state: tuple[Any, ...] = active, after, lasted, known_ms, peak, value, missing
     return ActiveAlerts(at_ms, *(column[kept] for column in state), gaps=gaps), changes  # type: ignore[misc]
 
 

@@ -174,7 +174,7 @@ class ArchiveIndex(ScanIndex):
         return scan_id if self.first_revision <= scan_id <= self.revision else None
 
     def get_added_times(self, rows: Rows) -> NDArray[np.int64]:
-        return self.records["added"][rows]
+        return np.asarray(self.records["added"][rows])
 
 
 class DigestMatcher:

@@ -92,14 +92,15 @@ class Stories:
         pairs = zip(self._matches, self._related, strict=True)
         added = np.concatenate([one.index.get_added_times(rows) for one, rows in pairs])
         places = places[np.lexsort((added[places], content[places]))]
-        jobs = Job.objects.filter(pk__in={removal.job_id for one in self._matches for removal in one.index.removals})
+        removals = [removal for one in self._matches for removal in one.index.removals]
+        jobs = Job.objects.filter(pk__in={removal.job_id for removal in removals if removal.job_id})
         tokens = dict(jobs.values_list("pk", KT("params__token")))
         for _, found in groupby(places, content.__getitem__):
             if len(same := list(found)) > 1:
                 yield from _link_steps(((at, self._get_step(at)) for at in same), tokens)
 
     def _get_step(self, at: int) -> Step:
-        source = self._matches[self._sources[at]]
+        source = self._matches[int(self._sources[at])]
         return Step(source.scan, source.index, int(self._rows[at]))
 
     def _get_column(self, name: str) -> NDArray[np.int64]:

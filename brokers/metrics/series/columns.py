@@ -13,6 +13,7 @@ import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import accumulate
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -215,7 +216,7 @@ def compute_aggregates_per_row(
 
     Raises CorruptBlockError.
     """
-    rows = _decode_varying_rows(column, data, samples)
+    rows: NDArray[Any] = _decode_varying_rows(column, data, samples)
     constants = _decode_constants(column)
     # Unknown values are stored as the previous value, so they don't affect the last value or the bounds.
     last = np.concatenate((constants, rows[:, -1], (np.nan,)))

@@ -432,7 +432,7 @@ def _describe_resolution(chart: ChartPage, points: Points) -> str:
         )
     words = describe_resolution(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
     before = [values for key, values in points.points.columns.items() if key.endswith(":then")]
-    if before and np.isnan(before).all():
+    if before and all(np.isnan(values).all() for values in before):
         words += f"; no data for {COMPARES[chart.address.compare][0]}"
     return words
 

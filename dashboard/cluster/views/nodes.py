@@ -68,7 +68,7 @@ def traffic_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
 def node_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a node's memory breakdown, limits, listeners and plugins."""
     name = request.GET.get("name", "")
-    context = _build_base_context(request, broker_id) | {"node": name}
+    context: dict[str, Any] = _build_base_context(request, broker_id) | {"node": name}
     if "HX-Request" in request.headers:
         return _fetch_data_and_render_page(
             request, "cluster/node.html", context, lambda: fetch_node_page(context["broker"], name)

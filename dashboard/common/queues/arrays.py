@@ -248,7 +248,7 @@ class BrokerQueues:
 
     def arrange_by_row(self, by_slot: Mapping[int, float]) -> Floats:
         """Return the value of each visible queue, or NaN if it has none."""
-        column = np.full(len(self.table.slots), np.nan)
+        column: Floats = np.full(len(self.table.slots), np.nan)
         slots = np.fromiter(by_slot, dtype=np.uint32, count=len(by_slot))
         if len(slots):
             is_present = np.isin(slots, self.table.slots)

@@ -9,6 +9,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from typing import Any
 
 import numpy as np
 
@@ -241,7 +242,8 @@ def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, 
 
 @lru_cache(maxsize=256)
 def _determine_state(**inputs: float) -> State:
-    [rank] = compute_state_ranks(StateInputs(**{name: np.array([value]) for name, value in inputs.items()}))
+    arrays: dict[str, Any] = {name: np.array([value]) for name, value in inputs.items()}
+    [rank] = compute_state_ranks(StateInputs(**arrays))
     return get_state_by_rank(int(rank))
 
 

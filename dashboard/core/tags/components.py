@@ -323,7 +323,7 @@ def pager(
         previous, following = page.number - 1, page.has_next() and page.number + 1
     names = by.split()
     urls = [
-        querystring(context, **(dict.fromkeys(names) | {name: value})) if value else ""
+        querystring(context, context.request.GET, **(dict.fromkeys(names) | {name: value})) if value else ""
         for name, value in ((names[0], previous), (names[-1], following))
     ]
     links = _render_if_not_empty("span", "row row--tight push", page_links(urls[0], urls[1], dated=dated))

@@ -40,7 +40,7 @@ async def _repeat_check(name: str, check: Callable[[], Awaitable[None]]) -> None
 
 async def _request_healthz(pages: ASGIHandler) -> None:
     """Pass a request through all middleware. It bypasses the network, where a firewall would look like a hang."""
-    scope = {"type": "http", "method": "GET", "path": f"{BASE_PATH}/healthz", "headers": [(b"host", b"127.0.0.1")]}
+    scope: Any = {"type": "http", "method": "GET", "path": f"{BASE_PATH}/healthz", "headers": [(b"host", b"127.0.0.1")]}
     request: asyncio.Queue[Any] = asyncio.Queue()
     response: asyncio.Queue[Any] = asyncio.Queue()
     request.put_nowait({"type": "http.request"})

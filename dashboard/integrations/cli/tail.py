@@ -8,6 +8,7 @@ import threading
 from argparse import Namespace
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
+from typing import Any
 
 from brokers.core.units.plurals import format_message_count
 from brokers.messages.tap import MAX_DURATION_S
@@ -34,7 +35,7 @@ def print_tail(plan: Json, events: Generator[Json], options: Namespace) -> int:
         print_to_stderr(f"Risk: {escape_for_terminal(risk)}")
     if options.dry_run or not plan["can_start"]:
         return int(not plan["can_start"])
-    status = plan | {"state": "starting", "missed": 0}
+    status: dict[str, Any] = plan | {"state": "starting", "missed": 0}
     printed = 0
     try:
         with _interrupt_on_termination(), closing(events):

@@ -234,7 +234,8 @@ class DeadLetterGroupDetails:
     def _list_rows_newest_first(self, mask: Mask) -> Rows:
         index = self.selected_messages.index
         rows = index.list_rows(mask)
-        return rows[np.argsort(index.records["failed_s"][rows], kind="stable")[::-1]]
+        order: Rows = np.argsort(index.records["failed_s"][rows], kind="stable")
+        return rows[order[::-1]]
 
     def _format_common_field_values(self, field: FieldSummary) -> CommonFieldValues:
         values = tuple(

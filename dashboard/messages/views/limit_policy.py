@@ -109,7 +109,7 @@ def limit_policy_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             flash_operation_result(request, broker, result)
             return redirect(back_url)
-    context = {"back_url": back_url, "error": refusal} | _build_context(request, broker, queue)
+    context: dict[str, Any] = {"back_url": back_url, "error": refusal} | _build_context(request, broker, queue)
     if not can_run_operation(actor.rights, SET_POLICY, broker_id, queue.vhost):
         context["missing"] = describe_missing_role(actor.rights, Role.ADMINISTRATOR, broker)
     elif (plan := context.get("plan")) and plan.can_apply and plan.state is LimitPolicyState.OUTDATED:

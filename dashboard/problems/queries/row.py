@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
 from dataclasses import dataclass
+from typing import Any
 
 from django.urls import reverse
 
@@ -212,7 +212,7 @@ class ProblemRow:
         return f"page.need.{self.key}.since"
 
     @property
-    def static_content_key(self) -> Hashable:
+    def static_content_key(self) -> tuple[Any, ...]:
         """The parts of the row that aren't updated live. If they change, the page is rendered again."""
         problem = self.problem
         state = self.severity, self.status, problem.sources, self.acknowledgment, problem.silence, self.muted

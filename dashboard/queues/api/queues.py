@@ -87,7 +87,8 @@ class MessageOutcomes(Schema):
 def serialize_outcomes(outcomes: Outcomes) -> MessageOutcomes:
     values = asdict(outcomes)
     numbers = {name: value for name, value in values.items() if isinstance(value, float)}
-    return MessageOutcomes(**values | {name: None if math.isnan(n) else round(n) for name, n in numbers.items()})
+    values |= {name: None if math.isnan(n) else round(n) for name, n in numbers.items()}
+    return MessageOutcomes(**values)
 
 
 class StreamReader(Schema):
