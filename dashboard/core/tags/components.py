@@ -302,7 +302,7 @@ def tab(content: SafeString, label: str, name: str, current: str, *, count: obje
 
 @register.simple_block_tag(takes_context=True)
 def pager(
-    context: template.Context,
+    context: template.RequestContext,
     content: SafeString,
     previous: object = None,
     following: object = None,

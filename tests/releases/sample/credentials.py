@@ -36,9 +36,10 @@ def check_credentials(saved: dict[str, Any]) -> None:
         browser = Client(SERVER_NAME="localhost")
         browser.cookies["sessionid"] = saved["session"]
         assert browser.get("/api/v1/brokers").status_code == 200
-        assert _sign_in().get("/api/v1/brokers").status_code == 200
         assert script.delete(f"/api/v1/sessions/{session['id']}").status_code == 204
         assert browser.get("/api/v1/brokers").status_code == 401
+        # Last, because Django rehashes a password with more iterations, which ends the other sessions.
+        assert _sign_in().get("/api/v1/brokers").status_code == 200
 
 
 def _sign_in() -> Client:
