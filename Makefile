@@ -94,7 +94,6 @@ test-needs:
 
 # A stage fails if one of its programs is still missing.
 gate-needs: test-needs
-	@command -v npm >/dev/null || $(INSTALL) --optional nodejs npm
 	@$(INSTALL) --optional rabbitmq-server postgresql prometheus-alertmanager nginx pgbouncer redis-server
 
 lint: setup ## Check style, types, import rules and templates

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.support.installs import conda
-from tests.support.installs.downloads import install_once
+from tests.support.installs.downloads import install_once, run_installer
 from tests.support.installs.npm import install_npm_packages
 
 ROOT = Path(__file__).parents[2]
@@ -25,15 +25,9 @@ def install_libraries(program: str) -> None:
         _install_packages("ruby", "ruby-bunny")
 
 
-def install_java() -> None:
-    if not all(map(shutil.which, ("mvn", "javac"))):
-        _install_packages("maven", "default-jdk-headless")
-
-
 def prepare_program(program: str) -> list[str]:
     """Return the command that runs an interpreter or a compiled application. Raises UnavailableError."""
     if program == "spring":
-        install_java()
         jar = _build_once(program, _run_maven) / "target/shop.jar"
         # The application starts sooner without the optimizing compiler.
         return ["java", "-XX:TieredStopAtLevel=1", "-jar", str(jar)]
@@ -52,7 +46,7 @@ def _build_once(name: str, build: Callable[[Path], None]) -> Path:
 
 
 def _run_maven(folder: Path) -> None:
-    subprocess.run(["mvn", "--batch-mode", "--quiet", "package"], cwd=folder, check=True)
+    run_installer("mvn", "--batch-mode", "--quiet", "package", cwd=folder)
 
 
 def _run_go(folder: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.apps.builds import install_java
 from tests.support.installs import conda
 from tests.support.installs.downloads import install_once, run_installer
 
@@ -53,7 +52,6 @@ def install_java_library(artifact: str, version: str) -> list[str]:
         (folder / "pom.xml").write_text(_POM.format(artifact=artifact, version=version))
         _run_maven(folder, "copy-dependencies")
 
-    install_java()
     folder = install_once(f"tools/{artifact}-{version}", download)
     return ["java", QUICK_JVM, "--class-path", f"{folder}/*"]
 
@@ -67,7 +65,6 @@ def install_keycloak() -> Path:
         _run_maven(folder, "unpack", f"-Dartifact=org.keycloak:keycloak-quarkus-dist:{KEYCLOAK}:tar.gz")
         run_installer(str(folder / script), "build", "--db=dev-mem")
 
-    install_java()
     return install_once(f"tools/keycloak-{KEYCLOAK}", build) / script
 
 
@@ -75,7 +72,7 @@ def _find_cargo() -> list[str]:
     if shutil.which("cargo"):
         return ["cargo"]
     # Debian 12's Rust is too old for rabbitmqadmin.
-    return ["micromamba", "run", "--prefix", str(conda.install("rust", "rust=1.95")), "cargo"]
+    return ["micromamba", "run", "--prefix", str(conda.install("rust", "rust")), "cargo"]
 
 
 def _run_maven(folder: Path, goal: str, *options: str) -> None:

@@ -11,7 +11,7 @@ from tests.support.installs.downloads import file_lock, skip_unavailable
 
 def install_npm_packages(folder: Path) -> None:
     if shutil.which("npm") is None:
-        skip_unavailable("No Node.js and npm. `.ci/run` installs them if it has permission.")
+        skip_unavailable("No Node.js and npm.")
     (folder / ".cache").mkdir(exist_ok=True)
     installed, wanted = folder / "node_modules" / "installed.json", (folder / "package-lock.json").read_bytes()
     with file_lock(folder / ".cache" / "install.lock"):
