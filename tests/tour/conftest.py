@@ -18,6 +18,7 @@ from tests.support.waiting import scale_timeout
 from tests.support.warren.dashboard_server import free_port
 
 IMAGE = "localhost/warren-tour"
+COMPOSE = shlex.split(os.environ.get("WARREN_TEST_COMPOSE", "docker compose"))
 
 
 def run(*command: str, **variables: str) -> str:
@@ -36,9 +37,8 @@ class ComposeDemo:
         return f"http://127.0.0.1:{self.port}"
 
     def compose(self, *arguments: str) -> str:
-        command = shlex.split(os.environ.get("WARREN_TEST_COMPOSE", "docker compose"))
         options = ("-p", f"warren-tour-{self.port}", "-f", "docker/compose.yaml")
-        return run(*command, *options, *arguments, WARREN_IMAGE=IMAGE, WARREN_PORT=str(self.port))
+        return run(*COMPOSE, *options, *arguments, WARREN_IMAGE=IMAGE, WARREN_PORT=str(self.port))
 
     def read_log(self) -> str:
         return self.compose("logs", "warren")
