@@ -78,7 +78,6 @@ def test_replay_of_1_1_continues_after_a_killed_conversion(old: Program) -> None
     archive(old, 6)
     replay = run_replay(old, inbox=True, canary=2)["body"]
     assert (replay["state"], receive(old)) == ("waiting", [0, 1])
-    archive(old, 2)
     old.server.stop()
 
     with pytest.raises(subprocess.CalledProcessError) as killed:
@@ -88,8 +87,7 @@ def test_replay_of_1_1_continues_after_a_killed_conversion(old: Program) -> None
         today.require("POST", f"/replays/{replay['id']}/resume")
         today.poll(f"/replays/{replay['id']}", lambda body: body["state"] == "done")
         assert receive(today) == [2, 3, 4, 5]
-        run_replay(today, inbox=True)
-        assert receive(today) == [6, 7]
+        assert receive(today, "orders.dlq") == [6, 7]
 
 
 def archive(program: Program, count: int) -> list[int]:
