@@ -169,7 +169,8 @@ def read_backup(path: Path) -> dict[str, Counter[Any]]:
     """Return the schema and the rows in any order, without the times at which the file was written."""
     queries = {name: f'SELECT * FROM "{name}"' for name in verify_backup(path).tables}
     queries["django_migrations"] = "SELECT app, name FROM django_migrations"
-    queries["sqlite_master"] = "SELECT name, sql FROM sqlite_master"
+    # The text of an index's condition depends on Django's version.
+    queries["sqlite_master"] = "SELECT name, iif(sql LIKE 'CREATE %INDEX % WHERE %', '', sql) FROM sqlite_master"
     with closing(sqlite3.connect(path)) as file:
         return {name: Counter(file.execute(query)) for name, query in queries.items()}
 

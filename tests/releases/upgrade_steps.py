@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from django.db import connections
+from django.db import connection, connections
 from django.db.models import QuerySet
 
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.models import ArchivedMessage, ArchiveSegment
 from brokers.registry.models import Broker
 from dashboard.install.backup import contents, restore
 from dashboard.install.backup.replacement import replace_all_rows
@@ -32,6 +32,8 @@ def read_and_use(credentials: dict[str, Any]) -> tuple[dict[str, Any], dict[str,
     """Return all data, the long history after more days of polls, and the archive's checksums."""
     sample = read_sample()
     check_credentials(credentials)
+    if connection.vendor == "sqlite":
+        assert "segment_damage" in ArchiveSegment.objects.filter(is_damaged=True).values("count").explain()
     return sample, extend_long_history(), _list_checksums(ArchivedMessage.objects.all())
 
 

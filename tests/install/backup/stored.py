@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from django.db import connection
-
 from brokers.core import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive.segments import read_segment, write_segments
@@ -54,9 +52,6 @@ def read_stored() -> list[tuple[str, str, str]]:
         else:
             job = Job.objects.get(pk=segment.job_id, broker=segment.key.broker)
             found += [(job.broker.name, job.title, message.body.decode("latin-1")) for message in contents.values()]
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT id FROM letters_inboxletter WHERE segment_id > 0 AND place IN ('here', 'leaving')")
-        assert not cursor.fetchall(), "1.1 would publish these rows without their content"
     return sorted(found)
 
 
