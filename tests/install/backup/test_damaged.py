@@ -20,6 +20,9 @@ from tests.install.backup.filling import dump_tables
 
 pytestmark = pytest.mark.gate
 
+# SQLite's own numbers, and when the backup was taken.
+_NOT_RESTORED = {"sqlite_sequence", "warren_backup"}
+
 
 @pytest.fixture
 def backup(filled: str, tmp_path: Path) -> Path:
@@ -29,10 +32,11 @@ def backup(filled: str, tmp_path: Path) -> Path:
 
 
 def read_all_rows(path: Path) -> list[Any]:
-    """Read all rows with plain SQLite."""
+    """Read all rows that a restore uses, with plain SQLite."""
     with closing(sqlite3.connect(path)) as file:
         tables = file.execute("SELECT name, sql FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall()
-        return [(name, sql, file.execute(f'SELECT * FROM "{name}" NOT INDEXED').fetchall()) for name, sql in tables]
+        restored = [(name, sql) for name, sql in tables if name not in _NOT_RESTORED]
+        return [(name, sql, file.execute(f'SELECT * FROM "{name}" NOT INDEXED').fetchall()) for name, sql in restored]
 
 
 @pytest.mark.slow
@@ -49,16 +53,9 @@ def test_bit_flips_are_detected_or_harmless(backup: Path) -> None:
         except BackupError as error:
             refused.append(str(error))
         else:
-            found = read_all_rows(backup)
-            assert [one for one in found if one[0] not in _NOT_RESTORED] == [
-                one for one in wanted if one[0] not in _NOT_RESTORED
-            ], at
+            assert read_all_rows(backup) == wanted, at
     assert len(refused) > 30
     assert all(re.search("is damaged or truncated|not a complete Warren backup|newer version", one) for one in refused)
-
-
-# SQLite's own numbers, and when the backup was taken.
-_NOT_RESTORED = {"sqlite_sequence", "warren_backup"}
 
 
 def test_truncated_backup_is_rejected(backup: Path, empty: str) -> None:
