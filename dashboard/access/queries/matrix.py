@@ -194,5 +194,5 @@ def _render_permission_badges(
     letters = [("wide" if name in wide else how.value, name[0].upper()) for name, _, how in levels]
     drawn = format_html_join("", '<i class="{}">{}</i>', letters)
     return format_html(
-        'data-tip="{}" aria-label="{}"><span aria-hidden="true">{}</span>', tip, tip.replace("\n", ", "), drawn
+        'data-tip="{}" aria-label="CWR: {}"><span aria-hidden="true">{}</span>', tip, tip.replace("\n", ", "), drawn
     )

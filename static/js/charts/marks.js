@@ -169,10 +169,11 @@ function fillFlag(button, shared) {
   const single = shared.length === 1;
   button.dataset.tip = tip;
   button.dataset.kind = shared[0].kind;
-  button.setAttribute("aria-label", tip);
   badge.replaceChildren(single ? createIcon(shared[0].icon) : shared.length > 9 ? "9+" : String(shared.length));
   const [first, ...others] = new Set(shared.map((mark) => mark.label));
   label.textContent = [shared[0].summary ? `${first}: ${shared[0].summary}` : first, ...others].join(" · ");
+  // Voice control finds a button by its visible text.
+  button.setAttribute("aria-label", `${badge.textContent} ${label.textContent}: ${tip}`.trim());
 }
 
 function createFlag() {
