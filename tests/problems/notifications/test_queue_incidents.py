@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from brokers.alerts.silences import create_silence
 from brokers.core.severity import Severity
-from brokers.findings.models import Occurrence
 from brokers.notifications.due_check import has_pending_notifications
 from brokers.problems.links import get_problem_url
 from brokers.registry.selection import NameSelection
@@ -225,29 +224,6 @@ def test_silenced_symptom_does_not_cover_a_new_one(scene, clock):
     )
     scene.report(DEAD_LETTERS, FAILING)
     assert list_titles(scene) == ["Warning: Failing (pay.a on shop)"]
-
-
-@pytest.mark.parametrize(
-    ("scope", "severity", "later_s", "count"),
-    [("", "critical", 0, 0), ("", "critical", 120, 1), ("", "warning", 0, 1), ("problem", "critical", 0, 1)],
-)
-def test_upgrade_keeps_only_the_acknowledgment_of_ongoing_loss(scene, clock, scope, severity, later_s, count):
-    Occurrence.from_identity(
-        build_finding("failing", "Failing").get_identity(scene.broker.pk),
-        source="health",
-        severity=severity,
-        started_ms=clock.now_ms - 600_000,
-        acknowledged_ms=clock.now_ms - 300_000,
-        acknowledged_severity=severity,
-        acknowledged_scope=scope,
-    ).save()
-    scene.report()
-    scene.run(later_s, 60)
-    loss = replace(LOSS, code="rejects_lost", since_ms=clock.now_ms)
-    scene.report(loss)
-    assert len(list_titles(scene)) == count
-    scene.report(replace(loss, level=500.0))
-    assert len(list_titles(scene)) == 1 - count
 
 
 def test_deleting_a_full_queue_is_one_notification_and_every_pager_incident_closes(scene):

@@ -7,8 +7,6 @@ from pathlib import Path
 
 from tests.support.installs.downloads import run_installer
 
-_ROOT = Path(__file__).resolve().parents[3]
-
 
 def install_requirements(root: Path) -> None:
     """Raises UnavailableError."""
@@ -16,4 +14,6 @@ def install_requirements(root: Path) -> None:
 
 
 def get_python(root: Path) -> str:
-    return sys.executable if root == _ROOT else str(root / ".venv/bin/python")
+    """A copy of this version has no libraries of its own."""
+    own = root / ".venv/bin/python"
+    return str(own) if own.exists() else sys.executable

@@ -41,7 +41,12 @@ def run_consumer(
 
     def consume() -> None:
         while not stopping.is_set():
-            connection.process_data_events(0.2)
+            try:
+                connection.process_data_events(0.2)
+            except ChannelClosedByBroker:
+                # pika repeats a refusal that `try_publish` has handled on its own channel.
+                if not channel.is_open:
+                    raise
 
     with broker.connect(vhost) as connection, ThreadPoolExecutor(1) as pool:
         channel = connection.channel()
