@@ -173,14 +173,15 @@ function fillFlag(button, shared) {
   const [first, ...others] = new Set(shared.map((mark) => mark.label));
   label.textContent = [shared[0].summary ? `${first}: ${shared[0].summary}` : first, ...others].join(" · ");
   // Voice control finds a button by its visible text.
-  button.setAttribute("aria-label", `${badge.textContent} ${label.textContent}: ${tip}`.trim());
+  const visible = button.textContent.trim();
+  button.setAttribute("aria-label", tip.includes(visible) ? tip : `${visible}: ${tip}`);
 }
 
 function createFlag() {
   const button = document.createElement("button");
   button.type = "button";
   button.className = "plot-mark";
-  button.append(document.createElement("span"), document.createElement("span"));
+  button.append(document.createElement("span"), " ", document.createElement("span"));
   // Safari doesn't focus a button that is tapped.
   button.addEventListener("click", () => button.focus());
   const flag = document.createElement("div");

@@ -159,7 +159,7 @@ def test_scripts_are_told_where_the_messages_are(site: Site, capsys) -> None:
     call_command("replay", site.broker.name, vhost, "dead", "--dry-run", "--no-from-archive")
     assert capsys.readouterr().err.count("7 messages in Warren's archive") == 2
     call_command("replay", site.broker.name, vhost, "dead", "--dry-run")
-    assert '"total":7' in capsys.readouterr().out
+    assert '"total": 7' in capsys.readouterr().out
 
 
 def test_search_offers_what_covers_the_queue(site: Site) -> None:
