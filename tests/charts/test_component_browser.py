@@ -145,7 +145,7 @@ def test_standalone_charts_mark_an_earlier_alert_and_zoom_together(show: Show) -
     ]
     points = ChartPoints(TIMES, VALUES)
     page = show(*(StandaloneChart(build_card(key).figure, key, points, START, TIMES[-1], marks) for key in "ab"))
-    expect(page.locator(".plot-mark").first).to_have_accessible_name("Backlog")
+    expect(page.locator(".plot-mark").first).to_have_accessible_name("Alert: Backlog")
     expect(page.locator(".plot-periods > *").first).to_have_attribute("style", "left: 0%; right: 0%;")
     for reset in (page.get_by_role("button", name="Reset zoom").first.click, lambda: page.mouse.dblclick(500, 100)):
         page.mouse.move(300, 100)
