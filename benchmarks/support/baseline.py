@@ -10,8 +10,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from tests.support.installs.checkouts import get_python, install_requirements
-
 ROOT = Path(__file__).resolve().parents[2]
 # Imports `benchmarks` from this checkout, so that both versions are measured the same way, and all other packages from
 # the working directory.
@@ -31,6 +29,9 @@ def add_against_argument(parser: argparse.ArgumentParser) -> None:
 
 def list_checkouts(against: str | None, folder: Path) -> dict[str, Path]:
     """Return this checkout and then the baseline, if any, by label. A revision is unpacked under `folder`."""
+    # A baseline imports this module too, with its own `tests` package.
+    from tests.support.installs.checkouts import install_requirements
+
     checkouts = {"this version": ROOT}
     if against:
         root = Path(against).resolve() if Path(against).is_dir() else unpack_revision(against, folder / "baseline")
@@ -51,6 +52,8 @@ def list_importable_checkouts(against: str | None, folder: Path) -> dict[str, Pa
 
 def call_in_checkout(root: Path, function: Callable[..., Any], *arguments: object) -> Any:
     """Call a benchmark's function in a new process, on a checkout's code. Arguments and result are passed as JSON."""
+    from tests.support.installs.checkouts import get_python
+
     request = json.dumps([str(ROOT), function.__module__, function.__name__, arguments])
     output = subprocess.check_output([get_python(root), "-c", _CHILD], cwd=root, input=request, text=True)
     return json.loads(output.splitlines()[-1])
