@@ -55,7 +55,6 @@ class NameSelection:
         return cls.from_fields(**stored)
 
     def to_stored(self) -> dict[str, Any]:
-        """Return the value for a JSON column. Equal selections have equal values."""
         fields = {"include": [*self.include], "exclude": [*self.exclude], "work_queues_only": self.work_queues_only}
         return {name: value for name, value in fields.items() if value}
 

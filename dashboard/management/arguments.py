@@ -102,9 +102,9 @@ def _add_prepare_arguments(parser: ArgumentParser) -> None:
         "if not set, an unusable Redis is only a warning",
     )
     parser.add_argument(
-        "--skip-if-running",
+        "--skip-migration",
         action="store_true",
-        help="if another version is running, only check the settings and keys",
+        help="if the database needs migrating, only check the settings and keys",
     )
     parser.add_argument(
         "--files-only",

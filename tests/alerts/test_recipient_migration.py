@@ -58,13 +58,43 @@ def store_notified_alerts(apps) -> None:
         )
 
 
+def store_failed_deliveries(apps) -> None:
+    """Both channels are marked as failing, but `chat` has failed only a test."""
+    for name, kind in (("chat", "test"), ("pager", "resolved")):
+        channels = apps.get_model("alerts", "Channel").objects.filter(name=name)
+        channels.update(failing_since_ms=NOW)
+        failed = channels.get().notifications.create(key=name, kind=kind, outcome="given_up", message={}, created_ms=0)
+        apps.get_model("alerts", "Attempt").objects.create(notification=failed, at_ms=NOW, took_ms=1, error="HTTP 410")
+
+
+def migrate_alerts_to(name: str):
+    executor = MigrationExecutor(connection)
+    return executor.migrate([*executor.loader.graph.leaf_nodes("registry"), ("alerts", name)]).apps
+
+
+@pytest.mark.slow
+def test_upgrade_adopts_ungrouped_notifications_and_forgets_failed_tests(tmp_path, django_db_blocker):
+    """1.0 could keep running on the schema of 1.2, and sent these notifications without recipients."""
+    with django_db_blocker.unblock(), use_database(f"{tmp_path}/old.sqlite3"):
+        apps = migrate_alerts_to("0014_history_indexes")
+        store_notified_alerts(apps)
+        store_failed_deliveries(apps)
+        call_command("migrate", verbosity=0)
+        assert Channel.objects.get(failing_since_ms=None).name == "chat"
+        assert [create_due_notifications(NOW + minute * MINUTE) for minute in (1, 7)] == [0, 0]
+        end_alerts(*Alert.objects.all(), at_ms=NOW + 8 * MINUTE)
+        create_due_notifications(NOW + 8 * MINUTE)
+        resolved = Notification.objects.filter(kind="resolved", outcome="due")
+        assert {one.channel.name: set(one.message["incidents"]) for one in resolved} == {
+            "chat": {"Long on shop", "second"},
+            "pager": {"paged"},
+        }
+
+
 @pytest.mark.slow
 def test_open_alerts_continue_after_the_upgrade(tmp_path, django_db_blocker):
     with django_db_blocker.unblock(), use_database(f"{tmp_path}/old.sqlite3"):
-        executor = MigrationExecutor(connection)
-        store_notified_alerts(
-            executor.migrate([*executor.loader.graph.leaf_nodes("registry"), ("alerts", "0008_silence_kind")]).apps
-        )
+        store_notified_alerts(migrate_alerts_to("0008_silence_kind"))
         call_command("migrate", verbosity=0)
         assert not Channel.objects.filter(problems=True).exists()
         assert [create_due_notifications(NOW + minute * MINUTE) for minute in (14, 15)] == [0, 1]

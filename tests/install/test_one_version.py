@@ -36,21 +36,57 @@ def test_no_process_uses_a_newer_database(given: dict[str, str], tmp_path: Path)
         assert "A newer version of Warren has migrated" in manage(given, *command.split(), status=1)
 
 
-def test_copy_is_from_before_the_first_attempt(given: dict[str, str], tmp_path: Path) -> None:
-    database, copy = tmp_path / "warren.sqlite3", tmp_path / "warren.sqlite3.before-upgrade"
-    manage(given, "migrate", "keys", "zero")
-    query(database, "CREATE TABLE keys_requiredkey (obstacle text)")
-    assert "already exists" in manage(given, "prepare", status=1)
-    query(database, "DROP TABLE keys_requiredkey")
+def prepare_until_obstacle(settings: dict[str, str], database: Path, *, makes_progress: bool) -> None:
+    """The `keys` app is migrated before `teams`. The obstacle stops one of the two."""
+    obstacle, columns = "TABLE keys_requiredkey", "(obstacle text)"
+    if makes_progress:
+        obstacle, columns = "INDEX obstacle", "ON teams_team (stored_selections)"
+    query(database, f"CREATE {obstacle} {columns}")
+    manage(settings, "prepare", status=1)
+    query(database, f"DROP {obstacle}")
+    assert has_keys_tables(database) == makes_progress
 
+
+@pytest.fixture
+def database(given: dict[str, str], tmp_path: Path) -> Path:
+    manage(given, "migrate", "keys", "zero")
+    manage(given, "migrate", "teams", "0006")
+    for leftover in tmp_path.glob("warren.sqlite3.*"):
+        leftover.unlink()
+    return tmp_path / "warren.sqlite3"
+
+
+def test_copy_is_from_before_the_first_attempt(given: dict[str, str], database: Path) -> None:
+    prepare_until_obstacle(given, database, makes_progress=True)
+    copy = database.with_name("warren.sqlite3.before-upgrade")
     assert str(copy) in manage(given, "prepare")
-    assert (has_keys_tables(database), has_keys_tables(copy)) == (True, False)
-    assert query(copy, "SELECT obstacle FROM keys_requiredkey") == []
+    assert not has_keys_tables(copy)
     assert copy.stat().st_mode & 0o777 == 0o600
+    assert list(database.parent.glob("warren.sqlite3.*")) == [copy]
 
 
-def test_upgrade_continues_without_room_for_a_copy(given: dict[str, str], tmp_path: Path) -> None:
-    manage(given, "migrate", "keys", "zero")
-    assert "There is no room" in manage(given | {"WARREN_LEAST_ROOM_MB": "1000000"}, "prepare")
-    assert has_keys_tables(tmp_path / "warren.sqlite3")
-    assert not list(tmp_path.glob("warren.sqlite3.*"))
+def test_copy_has_what_the_old_version_stored_after_a_failed_attempt(given: dict[str, str], database: Path) -> None:
+    prepare_until_obstacle(given, database, makes_progress=False)
+    query(database, "CREATE TABLE later AS SELECT 1")
+    manage(given, "prepare")
+    assert query(database.with_name("warren.sqlite3.before-upgrade"), "SELECT * FROM later") == [(1,)]
+
+
+def test_upgrade_without_room_never_copies_a_half_migrated_database(given: dict[str, str], database: Path) -> None:
+    prepare_until_obstacle(given | {"WARREN_LEAST_ROOM_MB": "1000000"}, database, makes_progress=True)
+    assert "A rollback needs your backup" in manage(given, "prepare")
+    assert not list(database.parent.glob("warren.sqlite3.*"))
+
+
+def test_copy_of_a_finished_upgrade_is_not_reused(given: dict[str, str], database: Path) -> None:
+    """The previous upgrade was killed after its last migration."""
+    [(applied,)] = query(database, "SELECT count(*) FROM django_migrations")
+    database.with_name("warren.sqlite3.upgrading-range").write_text(f"100 {applied}")
+    database.with_name("warren.sqlite3.upgrading").write_text("stale")
+    manage(given, "prepare")
+    assert not has_keys_tables(database.with_name("warren.sqlite3.before-upgrade"))
+
+
+def test_helm_hook_never_migrates(given: dict[str, str], database: Path) -> None:
+    assert "keys are valid" in manage(given, "prepare", "--skip-migration")
+    assert not has_keys_tables(database)

@@ -260,7 +260,7 @@ def test_timeline_uses_a_renamed_brokers_new_name() -> None:
     for kind, title in (
         ("unreachable", detect_reachability_events("old", 1, 2, "It refused.", 0)[0].title),
         ("back", detect_reachability_events("old", 2, 0, "", 7_000)[0].title),
-        ("back", "old answers again after 9 s."),
+        ("back", "old is reachable again after 9 s."),
     ):
         BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", title=title)
     made = fleet(load_rights(make_user("v", Role.VIEWER)), ZONE, now())

@@ -16,7 +16,8 @@ from django.contrib.auth import BACKEND_SESSION_KEY, HASH_SESSION_KEY, SESSION_K
 from django.contrib.sessions.backends.db import SessionStore
 from django.db import connection
 
-from brokers.alerts.models import Channel, Rule, Silence
+from brokers.alerts.evaluation.memory import decode_evaluation_state
+from brokers.alerts.models import Channel, Rule, Silence, Watch
 from brokers.core import clock
 from brokers.findings.expected.cache import list_queues_with_expected_drops
 from brokers.findings.models import DetectorRecord, Occurrence
@@ -28,7 +29,9 @@ from brokers.messages.auto_scans.models import AutoScanRule, CollectedQueue
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.attachment import Attachment, load_attachment
 from brokers.messages.replay.recovery import ledger
+from brokers.messages.replay.sources.archive_source import IN_DOUBT
 from brokers.messages.replay.spec import Edit, Spec
+from brokers.polling.models import PollState
 from brokers.registry.models import Broker
 from brokers.registry.selection import EVERYTHING, NameSelection
 from brokers.teams.document import list_team_patterns
@@ -46,6 +49,7 @@ BODIES = [bytes([number]) * size + TEXT.encode() for number, size in enumerate((
 EDIT = Attachment(edit=Edit(b"\0\0", BODIES[0]))
 SELECTION = NameSelection(("a*", "b"), ("ab",), work_queues_only=True)
 LABELED = {"include": ["a*", "b"], "exclude": ["ab"], "work_queues_only": True, "label": "label (1234)"}
+DELETED_ID = 5000
 SENT_NOTE = "Perhaps a double: a replay was interrupted."
 
 
@@ -67,6 +71,12 @@ def store_old_rows() -> None:
     store_problems(create, broker)
     for name, is_from_page in (("api", False), ("page", True), ("team", False)):
         create("Channel", name=name, kind="webhook", problems=True, explicit_routing=is_from_page, changed_ms=0)
+    create("Channel", name="disabled", kind="webhook", problems=True, enabled=False, changed_ms=0)
+    create("Channel", name="rules only", kind="webhook", fallback=True, changed_ms=0)
+    create("Silence", pk=DELETED_ID, reason="deleted", created_ms=0, starts_ms=0, ends_ms=0).delete()
+    create("BrokerEvent", broker=broker, at_ms=0, kind="back", title="old answers again after 9 s.")
+    create("PollState", broker=broker, capabilities=b'{"version": "4.0.5", "prometheus": {}}')
+    create("Watch", broker=broker, memory=msgspec.msgpack.encode([[1, 2, 3, *map(bytes, (4, 1, 8, 8, 8))]]))
     vhosts = {
         "of 1.1": {"objects": {"queue": {"pod": {}}}},
         "of 1.3": {"objects": {"queue": {"pod": {}, "orders": {}}}, "temporary": {"pod": {}}},
@@ -98,6 +108,7 @@ def store_messages(create, models, broker) -> None:
     rows.filter(pk__gte=rows[len(BODIES)].pk).update(place="replayed", plain_body=b"")
 
     job = create("Job", kind="replay", title="old", params={"is_edited": True}, state="done", created_ms=0)
+    rows.filter(pk=rows[2].pk).update(place="leaving", job=job)
     create("JobAttachment", job=job, data=msgspec.msgpack.encode(EDIT))
     start = [b"digest", b"x", b"key", 1, False, None, 0]
     entries = [
@@ -151,7 +162,13 @@ def check_converted_rows() -> None:
     check_messages(broker)
     check_selections(broker)
     check_problems(broker)
-    assert [channel.name for channel in Channel.objects.filter(fallback=True)] == ["api"]
+    assert {channel.name for channel in Channel.objects.filter(fallback=True)} == {"api", "disabled", "rules only"}
+    if connection.vendor == "sqlite":
+        assert Silence.objects.create(created_ms=0, starts_ms=0, ends_ms=0).pk > DELETED_ID
+    assert broker.events.get().title == "old is reachable again after 9 s."
+    assert not PollState.objects.get(broker=broker).capabilities
+    active = decode_evaluation_state(bytes(Watch.objects.get(broker=broker).memory))[1, 2]
+    assert (active.slots.tolist(), str(active.value.tolist()), active.missing.tolist()) == ([0], "[nan]", [0])
     state = deserialize_state(Baseline.objects.get(broker=broker).state)
     assert (state["of 1.1"].objects, state["of 1.3"].objects) == ({}, {"queue": {"orders": {}}})
     assert Pin.objects.get(name="old").path == "/brokers/1/dead-letters?group_text=a"
@@ -166,6 +183,7 @@ def check_messages(broker) -> None:
     assert contents == [(b"x", b"k", TEXT.encode(), body) for body in BODIES]
     assert [bytes(row.digest) for row in rows] == [body[:16] for body in BODIES]
     assert [row.doubt for row in rows] == ["", Doubt.SENT, "", "", "", ""]
+    assert (rows[2].place, rows[2].note) == ("here", IN_DOUBT)
 
     job = Job.objects.get(title="old")
     assert load_attachment(job, Spec(vhost="/", queue="dead", is_edited=True)) == EDIT
@@ -181,7 +199,7 @@ def check_selections(broker) -> None:
     assert rules == {"old all": EVERYTHING, "old list": SELECTION, "old edited": NameSelection(("c",))}
     patterns = [(one.vhost, one.selection) for one in list_team_patterns(Team.objects.get())]
     assert patterns == [("", NameSelection(("pay",))), ("/", SELECTION)]
-    assert AutoScanRule.objects.get(broker=broker, stored_selection=SELECTION.to_stored()).selection == SELECTION
+    assert AutoScanRule.objects.get(broker=broker).selection == SELECTION
     assert [row.queue for row in CollectedQueue.objects.filter(broker=broker)] == ["kept"]
 
 

@@ -15,15 +15,19 @@ def test_old_formats_are_converted(database_url, tmp_path) -> None:
     installation = Installation(tmp_path / "data", database_url)
     installation.import_database(read_data(BASELINE)[f"{'postgresql' if database_url else 'sqlite'}/database"])
     installation.call("conversion_steps:store_old_rows")
+    empty = Installation(tmp_path / "empty", "")
+    empty.manage("migrate")
+    empty.manage("user", "add", "someone", "--role", "viewer")
+    empty.manage("backup", str(backup := tmp_path / "needs-no-key"))
 
     def read_database() -> bytes:
         return installation.export_database() if database_url else (tmp_path / "data/warren.sqlite3").read_bytes()
 
     before = read_database()
     (tmp_path / "data/secret-keys").write_text(make_key())
-    for command in ("prepare", "migrate"):
+    for command in (["prepare"], ["migrate"], ["migrate", "letters"], ["restore", "--replace", str(backup)]):
         with pytest.raises(AssertionError, match="No key decrypts"):
-            installation.manage(command)
+            installation.manage(*command)
     assert read_database() == before
 
     (tmp_path / "data/secret-keys").write_bytes(FAKE_KEY)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -26,12 +27,13 @@ COUNT = 600
 
 
 @pytest.fixture
-def old(any_broker, database_url, tmp_path) -> Iterator[Program]:
+def old(request, any_broker, database_url, tmp_path) -> Iterator[Program]:
+    release = getattr(request, "param", BASELINE)
     try:
-        source = extract_source(BASELINE)
+        source = extract_source(release)
     except UnavailableError as error:
-        skip_unavailable(f"the source of {BASELINE}, which needs the Git history. {error}")
-    create_empty_installation(BASELINE, source, tmp_path / "data", database_url)
+        skip_unavailable(f"the source of {release}, which needs the Git history. {error}")
+    create_empty_installation(release, source, tmp_path / "data", database_url)
     with create_vhost(any_broker) as vhost:
         server = start_dashboard(tmp_path / "data", environment={"WARREN_DATABASE_URL": database_url}, root=source)
         try:
@@ -59,7 +61,7 @@ def test_prepare_waits_until_the_old_version_has_stopped(old: Program, tmp_path:
     settings = old.server.environment
     assert "another version of Warren is still running" in separate_processes.manage(settings, "prepare", status=1)
     assert "still running" in separate_processes.manage(settings, "migrate", status=1)
-    assert "keys are valid" in separate_processes.manage(settings, "prepare", "--skip-if-running")
+    assert "keys are valid" in separate_processes.manage(settings, "prepare", "--skip-migration")
     assert "out of date" in separate_processes.manage(settings, "user", "list", status=1)
 
     log = tmp_path / "log"
@@ -73,6 +75,29 @@ def test_prepare_waits_until_the_old_version_has_stopped(old: Program, tmp_path:
         old.server.manage("prepare", seconds=TIMEOUT_S)
     with start(today):
         assert_replay_finishes(today, job_id)
+
+
+def test_prepare_refuses_while_an_old_command_runs_a_job(old: Program) -> None:
+    old.server.stop()
+    settings = old.server.environment
+    load = ("load", "shop", "--vhost", old.vhost, "--rate", "10", "--time", f"{scale_timeout(15):.0f}")
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(old.server.manage, *load, seconds=TIMEOUT_S)
+        wait_until(
+            lambda: command.done() or "warren.load." in str(old.broker.api("GET", f"queues/{old.vhost}")),
+            TIMEOUT_S,
+            "the load test runs",
+        )
+        assert "is still running: job " in separate_processes.manage(settings, "prepare", status=1)
+        command.result()
+    assert "The database was migrated" in separate_processes.manage(settings, "prepare")
+
+
+@pytest.mark.parametrize("old", ["ba4dd7e3"], indirect=True)
+def test_prepare_refuses_while_1_0_polls(old: Program) -> None:
+    old.dead_letter(1)
+    output = separate_processes.manage(old.server.environment, "prepare", status=1)
+    assert "is still running: the polling of broker 1" in output
 
 
 def start_slow_replay(old: Program) -> int:

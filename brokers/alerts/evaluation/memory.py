@@ -20,11 +20,11 @@ class _StoredState(msgspec.Struct, array_like=True):
     lasted_ms: bytes
     known_ms: bytes
     peak: bytes
-    value: bytes = b""
-    missing: bytes = b""
-    gap_slots: bytes = b""
-    gap_lasted_ms: bytes = b""
-    last_matches: dict[str, int] = {}
+    value: bytes
+    missing: bytes
+    gap_slots: bytes
+    gap_lasted_ms: bytes
+    last_matches: dict[str, int]
 
 
 # Keyed by rule ID and revision, so editing a rule resets its state.
@@ -40,9 +40,8 @@ def encode_evaluation_state(memory: Memory) -> bytes:
 def _encode_rule_state(key: tuple[int, int], active: ActiveAlerts) -> _StoredState:
     arrays = *(getattr(active, name) for name in _COLUMNS), active.gaps.slots, active.gaps.lasted_ms
     columns: list[Any] = [array.tobytes() for array in arrays]
-    state = _StoredState(*key, active.at_ms, *columns)
-    state.last_matches = active.last_matches
-    return state
+    columns.append(active.last_matches)
+    return _StoredState(*key, active.at_ms, *columns)
 
 
 def decode_evaluation_state(data: bytes) -> dict[tuple[int, int], ActiveAlerts]:
@@ -54,16 +53,15 @@ def decode_evaluation_state(data: bytes) -> dict[tuple[int, int], ActiveAlerts]:
 
 
 def _decode_rule_state(row: _StoredState) -> ActiveAlerts:
-    slots = np.frombuffer(row.slots, np.uint32)
     return ActiveAlerts(
         row.at_ms,
-        slots,
+        np.frombuffer(row.slots, np.uint32),
         np.frombuffer(row.stages, np.int8),
         np.frombuffer(row.lasted_ms, np.int64),
         np.frombuffer(row.known_ms, np.int64),
         np.frombuffer(row.peak),
-        np.frombuffer(row.value) if row.value else np.full(len(slots), np.nan),
-        np.frombuffer(row.missing, np.int8) if row.missing else np.zeros(len(slots), np.int8),
+        np.frombuffer(row.value),
+        np.frombuffer(row.missing, np.int8),
         DataGaps(np.frombuffer(row.gap_slots, np.uint32), np.frombuffer(row.gap_lasted_ms, np.int64)),
         row.last_matches,
     )

@@ -46,8 +46,8 @@ def make_stand_ins_fallbacks(apps, schema_editor):
     """A channel from the API or from before 1.3 got the detected problems while there was no fallback channel."""
     alias = schema_editor.connection.alias
     channels = apps.get_model("alerts.Channel").objects.using(alias)
-    notified = channels.filter(enabled=True, problems=True)
-    if notified.filter(fallback=True).exists():
+    notified = channels.filter(problems=True)
+    if notified.filter(enabled=True, fallback=True).exists():
         return
     stand_ins = notified.filter(explicit_routing=False)
     if channels.filter(explicit_routing=False).count() > 1:

@@ -21,7 +21,7 @@ SEGMENT_BYTES = 1 << 20
 WITH_CONTENT = ("here", "leaving", "copy")
 PLAIN = ("plain_exchange", "plain_routing_key", "plain_properties", "plain_body")
 LIVE = ("queued", "running", "waiting", "paused")
-IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
+IN_DOUBT = "A replay was interrupted and may have sent this message."
 # The first match applies.
 DOUBTS_BY_NOTE = {
     "Possibly already sent: a restored backup": "restored",

@@ -90,11 +90,9 @@ class CachedCapabilities(msgspec.Struct, frozen=True):
 def decode_capabilities(stored: bytes | memoryview) -> CachedCapabilities | None:
     """Decode cached capabilities. Return None if the data is missing or in an incompatible format."""
     try:
-        cached = msgspec.json.decode(bytes(stored), type=CachedCapabilities) if stored else None
+        return msgspec.json.decode(bytes(stored), type=CachedCapabilities) if stored else None
     except msgspec.MsgspecError:
         return None
-    # An entry without URLs is unusable.
-    return cached if cached is not None and cached.located_ms and cached.entered else None
 
 
 def encode_capabilities(cached: CachedCapabilities) -> bytes:
@@ -117,8 +115,7 @@ def is_prometheus_discovery_due(cached: CachedCapabilities, failures: int, now_m
 
     `failures` is the number of consecutive failed polls.
     """
-    unverified = bool(cached.prometheus) and not cached.verified_ms
-    return bool(failures) or unverified or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
+    return bool(failures) or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 
 def clear_refused_requests_if_expired(cached: CachedCapabilities, now_ms: int) -> CachedCapabilities:

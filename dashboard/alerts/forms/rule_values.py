@@ -98,13 +98,14 @@ def generate_rule_name(draft: Rule, stored: Rule | None) -> str:
     """
     condition = describe_condition(draft)
     name = f"{condition[:1].upper()}{condition[1:]}"
-    others = Rule.objects.exclude(stored_selection=draft.stored_selection, vhost=draft.vhost, broker=draft.broker)
-    others = others.exclude(pk=stored.pk if stored and stored.pk else 0)
     selection = draft.selection
+    scope = (selection, draft.vhost, draft.broker)
+    others = Rule.objects.exclude(pk=stored.pk if stored and stored.pk else 0).filter(name__startswith=name)
+    taken = {other.name for other in others if (other.selection, other.vhost, other.broker) != scope}
     selected = "".join(selection.include) if selection.is_one_pattern else selection.describe(f"{draft.kind}s")
     parts = [format_display_name(part) for part in (selected, draft.vhost, draft.broker) if part] or ["all"]
     candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
-    name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
+    name = next((one for one in candidates if one not in taken), candidates[-1])
     return name if len(name) <= 200 else f"{name[:199]}…"
 
 

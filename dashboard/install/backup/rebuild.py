@@ -145,8 +145,7 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> Rebuild:
                     lost.append(model)
                     reason = reason or str(error).partition("\n")[0]
             _remove_dangling_references(stored_model)
-        if list_unapplied_migrations(_ALIAS):
-            apply_migrations(target)
+        apply_migrations(target)
         ArchiveSegment.objects.using(_ALIAS).filter(job_id=None, messages=None).delete()
         lost_messages = max(0, _count_stored_messages(DEFAULT_DB_ALIAS) - _count_stored_messages(_ALIAS)) if lost else 0
     if Broker in lost and ArchivedMessage not in lost:

@@ -48,7 +48,7 @@ from dashboard.install.backup.rebuild import Rebuild, find_reason_to_rebuild, re
 from dashboard.install.backup.replacement import Replacement, replace_all_rows
 from dashboard.install.schema import list_unapplied_migrations, list_unknown_migrations
 from dashboard.install.supervisor.start_checks import lock_data_folder
-from dashboard.install.upgrade import apply_migrations
+from dashboard.install.upgrade import Say, apply_migrations, guard_upgrade, require_keys_for_upgrade
 
 _ALIAS, _SOURCE = "other", "source"
 _OLD_NEWS_MS = HOUR_MS
@@ -81,6 +81,7 @@ def restore_backup_from_file(
     path: Path,
     *,
     replace: bool,
+    say: Say = print,
     discard_unreadable: bool = False,
     undo_revocations: bool = False,
     ignore_damage: bool = False,
@@ -88,13 +89,17 @@ def restore_backup_from_file(
 ) -> RestoreOutcome:
     """Restore a backup file into Warren's database. The options are the flags of the `restore` command.
 
-    If the backup can't be restored, BackupError is raised and no data is changed.
+    If the backup can't be restored, BackupError is raised and no data is changed. An older database may have been
+    upgraded by then, which is reported through `say`.
     """
     manifest = contents.verify_backup(path)
     with prevent_warren_from_starting(), _open_and_migrate_backup(path):
         if not discard_unreadable:
             _require_keys_of_backup(manifest)
-        with _prepare_for_restore(replace=replace, ignore_damage=ignore_damage) as rebuild, transaction.atomic():
+        target = _prepare_for_restore(
+            say, replace=replace, ignore_damage=ignore_damage, check_keys=not discard_unreadable
+        )
+        with target as rebuild, transaction.atomic():
             replacement = replace_all_rows(
                 _ALIAS,
                 is_backup=True,
@@ -134,14 +139,23 @@ def _require_keys_of_backup(manifest: contents.BackupManifest) -> None:
         )
 
 
-def _prepare_for_restore(*, replace: bool, ignore_damage: bool) -> AbstractContextManager[Rebuild]:
+def _prepare_for_restore(
+    say: Say, *, replace: bool, ignore_damage: bool, check_keys: bool
+) -> AbstractContextManager[Rebuild]:
     here = connections[DEFAULT_DB_ALIAS]
     reason = find_reason_to_rebuild()
     if replace and (reason or ignore_damage):
         return rebuild_database(ignore_damage=ignore_damage)
     if reason:
         raise BackupError(f"Nothing was changed: {describe_database(here)} {reason}. Use `--replace` to replace it.")
-    _prepare_target_database(here, replace=replace)
+    _check_target_database(here, replace=replace)
+    if _has_older_data(here):
+        if check_keys:
+            require_keys_for_upgrade()
+        with guard_upgrade(say):
+            apply_migrations(here)
+    else:
+        apply_migrations(here)
     return nullcontext(Rebuild(lost=[]))
 
 
@@ -193,7 +207,12 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
         verify_data_is_readable()
         if is_same_database(connections[DEFAULT_DB_ALIAS], target):
             raise BackupError("Warren already uses that database.")
-        _prepare_target_database(target, replace=replace)
+        _check_target_database(target, replace=replace)
+        if _has_older_data(target):
+            raise BackupError(
+                f"An older version of Warren has data in {describe_database(target)}. Use an empty database."
+            )
+        apply_migrations(target)
         # Write the audit entry before copying, so that both databases have it.
         with act(get_command_line_actor(), "backup.move", needs=None, intent={"to": describe_database(target)}) as done:
             done.detail = "Started copying the database."
@@ -229,11 +248,8 @@ def prevent_warren_from_starting() -> Iterator[None]:
         os.close(lock)
 
 
-def _prepare_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> None:
-    """Create or migrate the tables of the target database.
-
-    Raises BackupError if the target is in use, is from a newer version, or has data and `replace` is false.
-    """
+def _check_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> None:
+    """Raise BackupError if the target is in use, is from a newer version, or has data and `replace` is false."""
     require_exclusive_access(target)
     name = describe_database(target)
     if list_unknown_migrations(target.alias):
@@ -247,8 +263,10 @@ def _prepare_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> N
             f"Warren already has data in {name}. Use `--replace` to delete and replace all of it, including users and "
             f"brokers.{exception}"
         )
-    if list_unapplied_migrations(target.alias):
-        apply_migrations(target)
+
+
+def _has_older_data(database: BaseDatabaseWrapper) -> bool:
+    return bool(list_unapplied_migrations(database.alias)) and rows.has_rows(database)
 
 
 @contextmanager

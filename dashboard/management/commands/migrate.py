@@ -13,8 +13,8 @@ from dashboard.install.schema import list_unapplied_migrations
 from dashboard.install.supervisor.start_checks import CannotStartError
 from dashboard.install.upgrade import guard_upgrade, require_keys_for_upgrade
 
-# With any of these options, the command doesn't apply all migrations.
-_PARTIAL = ("app_label", "check_unapplied", "fake", "plan", "prune")
+# With any of these options, the command runs no migration.
+_RUNS_NOTHING = ("check_unapplied", "fake", "plan", "prune")
 
 
 class Command(migrate.Command):
@@ -23,10 +23,10 @@ class Command(migrate.Command):
             if options["verbosity"]:
                 self.stdout.write(line)
 
-        is_complete = not any(options[name] for name in _PARTIAL)
-        if is_complete and create_if_empty(connection):
+        runs_migrations = not any(options[name] for name in _RUNS_NOTHING)
+        if runs_migrations and not options["app_label"] and create_if_empty(connection):
             say("The database was created.")
-        elif is_complete and list_unapplied_migrations():
+        elif runs_migrations and connection.introspection.table_names() and list_unapplied_migrations():
             try:
                 require_keys_for_upgrade()
                 with guard_upgrade(say):

@@ -6,17 +6,19 @@ import sys
 from typing import Any
 
 from django.conf import settings
+from django.db import connection
 
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks, relax_check
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
+from dashboard.install.schema import list_unapplied_migrations
 from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
-from dashboard.install.upgrade import StillRunningError
+from dashboard.install.upgrade import require_keys_for_upgrade
 from dashboard.management.service_command import ServiceCommand
 
 
 class Command(ServiceCommand):
-    def handle(self, *_args: Any, wait: float, files_only: bool, skip_if_running: bool, **_options: Any) -> None:
+    def handle(self, *_args: Any, wait: float, files_only: bool, skip_migration: bool, **_options: Any) -> None:
         """Prepare the installation and report what was done. Exit with 1 on failure."""
         try:
             with convert_storage_errors_to_start_errors():
@@ -26,12 +28,12 @@ class Command(ServiceCommand):
                 # Migrating needs no Redis, so a script may start Redis later.
                 checks = BEFORE_MIGRATING if wait else relax_check(BEFORE_MIGRATING, "redis")
                 enforce_checks(Stage.PREPARE, checks, wait_s=wait)
-                wait_s = 0 if skip_if_running else wait
-                done = prepare_installation(settings.WARREN_BROKERS, self.report_progress, strict=True, wait_s=wait_s)
+                if skip_migration and connection.introspection.table_names() and list_unapplied_migrations():
+                    require_keys_for_upgrade()
+                    self.stdout.write("The settings and keys are valid. The database still needs migrating.")
+                    return
+                done = prepare_installation(settings.WARREN_BROKERS, self.report_progress, strict=True, wait_s=wait)
         except CannotStartError as error:
-            if skip_if_running and isinstance(error, StillRunningError):
-                self.stdout.write("The settings and keys are valid. The migration waits until Warren has stopped.")
-                return
             self.stderr.write(str(error))
             sys.exit(1)
         self.stdout.write("\n".join(done.database) or "The database is up to date.")

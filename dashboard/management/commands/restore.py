@@ -18,9 +18,9 @@ class Command(WarrenCommand):
         flags = {name: options[name] for name in (*RESTORE_FLAGS, "expected_messages")}
         with convert_to_command_error("Nothing was restored or changed"):
             if options["file"] == "-":
-                done = restore_backup_from_stream(sys.stdin.buffer, **flags)
+                done = restore_backup_from_stream(sys.stdin.buffer, say=self.stdout.write, **flags)
             else:
-                done = restore_backup_from_file(Path(options["file"]), **flags)
+                done = restore_backup_from_file(Path(options["file"]), say=self.stdout.write, **flags)
         self.stdout.write(f"Restored:\n{describe_replacement(done.replacement)}")
         if marked := done.replacement.possibly_sent:
             self.stdout.write(

@@ -62,11 +62,17 @@ def load_rule(broker: Broker, vhost: str, selection: NameSelection) -> AutoScanR
     include = () if selection.include == ("*",) else tuple(sorted(selection.include))
     rule = AutoScanRule(broker=broker, vhost=vhost or "*")
     rule.selection = NameSelection(include, () if selection.only_name else tuple(sorted(selection.exclude)))
-    rule = broker.auto_scan_rules.filter(vhost=rule.vhost, stored_selection=rule.stored_selection).first() or rule
+    rule = _find_same_rule(rule) or rule
     if rule.only_queue and is_collected(broker.pk, *rule.only_queue):
         # A caller that names no mode must not stop collecting.
         rule.mode = FollowMode.COLLECT
     return rule
+
+
+def _find_same_rule(rule: AutoScanRule) -> AutoScanRule | None:
+    # SQLite compares JSON as text, and a backup from PostgreSQL has the keys in another order.
+    others = AutoScanRule.objects.filter(broker=rule.broker_id, vhost=rule.vhost)
+    return next((other for other in others if other.selection == rule.selection), None)
 
 
 def preview_rule(actor: Actor, rule: AutoScanRule) -> RulePreview:
@@ -121,9 +127,9 @@ def save_rule(
         with transaction.atomic():
             # Two requests must not add the same rule. A unique index can't hold a long list of patterns.
             Broker.objects.select_for_update(no_key=True).get(pk=rule.broker_id)
-            saved, is_new = AutoScanRule.objects.update_or_create(
-                options, broker=rule.broker, vhost=rule.vhost, stored_selection=rule.stored_selection
-            )
+            same = _find_same_rule(rule)
+            place = {"broker": rule.broker, "vhost": rule.vhost, "stored_selection": rule.stored_selection}
+            saved, is_new = AutoScanRule.objects.update_or_create(options | place, pk=same.pk if same else None)
         rule.pk = saved.pk
         done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if rule.raise_delivery_counts:

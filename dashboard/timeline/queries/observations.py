@@ -24,10 +24,9 @@ from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.selection import EventSelection
 
 FOUND: Final = "Found on the broker"
-# The text after the broker's name, in each wording that a stored event can have.
-_AFTER_BROKER_NAME: Final[dict[str, tuple[str, ...]]] = {
-    EventKind.UNREACHABLE: (" is unreachable.",),
-    EventKind.BACK: (" is reachable again after ", " answers again after "),
+_AFTER_BROKER_NAME: Final[dict[str, str]] = {
+    EventKind.UNREACHABLE: " is unreachable.",
+    EventKind.BACK: " is reachable again after ",
 }
 
 
@@ -159,6 +158,7 @@ def _format_authors(*authors: str) -> str:
 
 
 def _update_broker_name_in_message(row: BrokerEvent, broker: str) -> str:
-    wordings = _AFTER_BROKER_NAME.get(row.kind, ())
-    stored = next((wording for wording in wordings if wording in row.title), None)
-    return row.title if stored is None else f"{broker}{wordings[0]}{row.title.partition(stored)[2]}"
+    wording = _AFTER_BROKER_NAME.get(row.kind)
+    if wording is None or wording not in row.title:
+        return row.title
+    return f"{broker}{wording}{row.title.partition(wording)[2]}"

@@ -94,12 +94,9 @@ def test_capabilities_of_a_stable_broker_are_rarely_rechecked() -> None:
     assert is_overview_refresh_due(update_capabilities_after_failed_poll(KNOWN), NOW_MS, NOW_MS + LOOK_DOUBTED_MS)
 
 
-def test_cache_from_another_warren_version_is_ignored() -> None:
+def test_missing_or_damaged_cache_is_ignored() -> None:
     known = msgspec.structs.replace(KNOWN, located_ms=NOW_MS, entered="http://a")
     assert decode_capabilities(encode_capabilities(known)) == known
-    # This old format has nothing to rediscover nodes from, so polling would fall back to the management API.
-    before = b'{"version":"4.3.6","prometheus":{"a":"http://a:15692"},"whole":false,"refused":{}}'
-    assert decode_capabilities(before) is None
     assert decode_capabilities(b"") is None
     assert decode_capabilities(b'{"version":4}') is None
 

@@ -25,9 +25,11 @@ from brokers.messages.undo.copies import count_dropped_copies, list_jobs_with_un
 from brokers.messages.undo.eviction import UndoSpace
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
+from brokers.registry.selection import NameSelection
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.cluster.actions.brokers import preview_removal, remove_broker
 from dashboard.common.confirmations.contract import Consent
+from dashboard.messages.actions.auto_scans import load_rule, save_rule
 from dashboard.messages.actions.erase import erase_job_copies
 from dashboard.messages.actions.erase_message import MessageErasure
 from dashboard.messages.actions.storage import delete_expired_messages
@@ -35,6 +37,7 @@ from tests.install.backup.commands import execute, run
 from tests.install.backup.conftest import on_both_engines, use_database
 from tests.install.backup.stored import read_stored, store, store_each_kind, store_undo
 from tests.install.backup.test_rebuild import UPGRADE, overwrite_table
+from tests.messages.storage.test_planted_text import is_in_database_files
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.slow
@@ -260,6 +263,32 @@ def test_damaged_database_with_an_older_schema_keeps_its_messages(shop, backup) 
     overwrite_table("series_snapshot")
     run("restore", backup, "--replace")
     assert read_stored() == [("shop", "here", "old")]
+
+
+@on_both_engines
+def test_compacting_removes_erased_segments_from_the_files(shop) -> None:
+    store(shop, "kept")
+    ArchiveSegment.objects.create(
+        key=ArchiveKey.objects.get(), sealed=b"plantedremains", stored_bytes=0, count=0, content_bytes=0
+    ).delete()
+    assert is_in_database_files("plantedremains")
+    assert run("compact_database") == "Compacted the database."
+    assert not is_in_database_files("plantedremains")
+    assert read_stored() == [("shop", "here", "kept")]
+
+
+def test_compacting_never_fills_the_disk(shop, settings) -> None:
+    settings.WARREN_LEAST_ROOM_MB = 10**9
+    with pytest.raises(CommandError, match="requires free disk space"):
+        run("compact_database")
+
+
+@on_both_engines
+def test_follow_rule_is_found_if_postgresql_has_reordered_its_keys(shop) -> None:
+    rule = AutoScanRule.objects.create(broker=shop, stored_selection={"exclude": ["ab"], "include": ["a*"]})
+    selection = NameSelection(("a*",), ("ab",))
+    save_rule(get_command_line_actor(), load_rule(shop, "*", selection))
+    assert [(one.pk, one.selection) for one in AutoScanRule.objects.all()] == [(rule.pk, selection)]
 
 
 @on_both_engines

@@ -113,7 +113,7 @@ def test_upgrade_stops_the_old_pods_and_migrates_without_waiting_for_the_new_one
 
         upgrade = tools.start("helm", "upgrade", "warren", *scaled, "--set", "image.tag=new")
         wait_until(lambda: "warren-migrate" in list_jobs(), 60, "the hook exists")
-        assert list_jobs()["warren-migrate"] == ("warren:new", "prepare --wait 120 --skip-if-running")
+        assert list_jobs()["warren-migrate"] == ("warren:new", "prepare --wait 120 --skip-migration")
         assert list_rollouts() == {("warren:old", 0)}
         complete_job(tools, "warren-migrate")
         _, errors = upgrade.communicate(timeout=scale_timeout(60))

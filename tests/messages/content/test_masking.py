@@ -115,6 +115,12 @@ def test_text_in_the_wrong_encoding_is_binary_and_hidden(actual: str, properties
             assert f"Rejected {MASK}".encode() in content.export().properties
 
 
+def test_serialized_object_that_declares_the_wrong_charset_is_hidden() -> None:
+    content_type = "application/x-java-serialized-object; charset=utf-8"
+    message = build_sample_message('{"pwd": "Zébulon77"}'.encode("latin-1"), content_type=content_type)
+    assert build_content_reader(*DEFAULT_RULES).read(message).export().body == MASK.encode()
+
+
 def test_utf8_that_is_labeled_utf16_is_hidden() -> None:
     message = build_sample_message("pwd=hunter22", content_type="text/plain; charset=utf-16")
     assert build_content_reader(*DEFAULT_RULES).read(message).export().body == MASK.encode()

@@ -139,7 +139,9 @@ def _decode_decompressed_body(data: bytes, declared_charset: str, hints: BodyHin
             return replace(plain, remark=f"Decoding as {decoder.label} failed. {error}")
     if name := next((name for word, name in _EXECUTABLE.items() if word in hints.media_type), ""):
         remark = f"Warren does not decode {name}, because decoding can execute code."
-        return Body(BodyForm.BINARY, data[:MAX_BYTES], truncated=plain.truncated, remark=remark)
+        return Body(
+            BodyForm.BINARY, data[:MAX_BYTES], truncated=plain.truncated, remark=remark, unverified=plain.unverified
+        )
     return _guess_binary_format(data, hints) or plain
 
 

@@ -3,17 +3,41 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Any
+from typing import Any, Self
 from weakref import WeakSet
 
-from django.db.backends.sqlite3 import base
+from django.db.backends.sqlite3 import base, schema
 
 from brokers.core import clock
 from dashboard.core.config.reused_connections import ReusedConnections
 
 
+class SchemaEditor(schema.DatabaseSchemaEditor):
+    """Keeps each table's last ID. Django alters a table by copying its rows, so deleted rows' IDs would return."""
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        self._last_ids = self._load_last_ids()
+        return self
+
+    def __exit__(self, exc_type: Any, exc_value: Any, traceback: Any) -> None:
+        if exc_type is None and not self.collect_sql:
+            for table, last_id in self._load_last_ids().items():
+                if last_id < self._last_ids.get(table, 0):
+                    self.execute("UPDATE sqlite_sequence SET seq = %s WHERE name = %s", [self._last_ids[table], table])
+        super().__exit__(exc_type, exc_value, traceback)
+
+    def _load_last_ids(self) -> dict[str, int]:
+        with self.connection.cursor() as cursor:
+            if not cursor.execute("SELECT 1 FROM sqlite_master WHERE name = 'sqlite_sequence'").fetchone():
+                return {}
+            return dict(cursor.execute("SELECT name, seq FROM sqlite_sequence").fetchall())
+
+
 class DatabaseWrapper(ReusedConnections, base.DatabaseWrapper):
     """A new connection parses the whole schema and prepares each statement again, which takes about 5 ms."""
+
+    SchemaEditorClass = SchemaEditor
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)

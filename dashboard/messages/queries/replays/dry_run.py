@@ -19,7 +19,6 @@ from brokers.messages.replay.preview.dry_run_report import DryRun
 # The maximum number of routes, keys and reasons listed. The rest are only counted.
 _NAMED = 6
 _HEADERS_NAMED = 3
-# Also matches this wording in a stored job: "No queue gets key … from …".
 _UNROUTABLE_KEY = re.compile(r"\A(No queue .*?\bkey ).*", re.DOTALL)
 
 

@@ -15,7 +15,7 @@ metadata:
 spec:
   backoffLimit: 1
   template:
-    {{- include "warren.pod" (set $pod "args" (list "prepare" "--wait" "120" "--skip-if-running")) | nindent 4 }}
+    {{- include "warren.pod" (set $pod "args" (list "prepare" "--wait" "120" "--skip-migration")) | nindent 4 }}
 ---
 {{- $template := include "warren.pod" (set $pod "args" (list "prepare" "--wait" "600")) }}
 # Migrates once the old pods have stopped. It can't be a hook, because the new pods aren't ready until it has finished.
